@@ -1,11 +1,11 @@
-//! The fuzz target for JSON requests. `muster-service` has the targets for decoded requests.
+//! The fuzz target for JSON requests. `muster-service` has the targets for requests that are already decoded.
 
 use crate::server::json;
 
-/// The name of a target, and a function that must accept any input without panicking.
+/// A fuzz target: its name, and a function that must accept any input without panicking.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// The targets of this crate.
+/// The fuzz targets of this crate.
 pub const TARGETS: &[Target] = &[("api-json", json::fuzz::request)];
 
 #[cfg(test)]

@@ -24,11 +24,13 @@ pub mod peer {
     tonic::include_proto!("muster.peer.v2");
 }
 
-/// The descriptors of both packages, encoded as a `FileDescriptorSet` for gRPC reflection.
+/// The protobuf descriptors of the public API and the node-to-node protocol, encoded as a `FileDescriptorSet` for gRPC
+/// reflection.
 #[cfg(feature = "server")]
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
-/// [`DESCRIPTORS`] without comments and source locations, which take most of the memory once decoded.
+/// The protobuf descriptors in [`DESCRIPTORS`], without comments and source locations, which take most of the memory
+/// once decoded.
 #[cfg(feature = "server")]
 pub const BARE_DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/bare_descriptors.bin"));
 

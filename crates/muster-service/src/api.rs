@@ -1,4 +1,4 @@
-//! The state and request handling shared by all services.
+//! The state and request handling shared by all services of the public API.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -21,10 +21,12 @@ use crate::options::ApiOptions;
 use crate::permits::Permits;
 use crate::services::alerts::Webhook;
 
-/// The maximum number of streams that watch many jobs. Each stream adds work for every state change.
+/// The maximum number of open streams on a node that each watch many jobs. Each stream adds work for every state
+/// change.
 const FOLLOWS_MAX: usize = 100;
 
-/// The state shared by all services. Cheap to clone.
+/// The state shared by the handlers of all API calls: the node, its options and its limits on calls in flight. Cheap to
+/// clone.
 #[derive(Clone)]
 pub(crate) struct Api(Arc<Shared>);
 
@@ -127,7 +129,7 @@ impl Api {
         &self.0.job_bytes
     }
 
-    /// Returns the buffer of audited calls that did not propose a command.
+    /// Returns the buffer of audit records for calls that did not propose a command, such as reads.
     pub(crate) fn notes(&self) -> &Notes {
         &self.0.notes
     }
@@ -148,7 +150,7 @@ impl Api {
         })
     }
 
-    /// Returns the maximum duration of an ordinary call.
+    /// Returns the maximum duration of a call that neither streams nor waits for jobs.
     pub(crate) fn call_timeout(&self) -> Duration {
         self.0.options.call_timeout_max
     }
@@ -201,7 +203,8 @@ impl Api {
             .ok_or_else(|| Error::TenantNotFound(name.clone()))
     }
 
-    /// Like `tenant`, but returns only the id.
+    /// Looks up a tenant's id by name. As in `tenant`, this node catches up with the leader before it reports the
+    /// tenant as not found.
     pub(crate) async fn tenant_id(&self, name: &Name, deadline: Instant) -> Result<TenantId, Error> {
         if let Some(id) = self.raft().read(|core| core.tenant_id(name)) {
             return Ok(id);

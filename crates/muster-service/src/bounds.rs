@@ -6,15 +6,16 @@ use std::time::Duration;
 use muster_core::Millis;
 pub use muster_core::ranges::SPAN_MAX;
 
-/// Maximum length of a media type, in bytes.
+/// Maximum length of a payload's media type, in bytes.
 pub const CONTENT_TYPE_BYTES_MAX: usize = 128;
 /// Maximum length of an idempotency key, in bytes.
 pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 256;
-/// Maximum number of groups of unroutable jobs in one response.
+/// Maximum number of groups of unroutable jobs, which no connected worker accepts, in one response.
 pub const UNROUTABLE_GROUPS_MAX: usize = 1_000;
-/// Maximum number of groups of unroutable jobs that are counted before the largest are selected.
+/// Maximum number of groups of unroutable jobs, which no connected worker accepts, that are counted before the largest
+/// are selected for the response.
 pub const UNROUTABLE_GROUPS_COUNTED: usize = 10_000;
-/// Maximum delay or time to expiry: 10,000 years, the range of a protobuf duration.
+/// Maximum delay or time to expiry of a job: 10,000 years, the range of a protobuf duration.
 pub const DURATION_MAX: Millis = 315_576_000_000_000;
 /// Maximum number of labels that a worker has or a job requires.
 pub const LABELS_MAX: usize = 16;
@@ -28,13 +29,13 @@ pub const METADATA_BYTES_MAX: usize = 1_024;
 pub const LIMIT_KEY_BYTES_MAX: usize = 128;
 /// Maximum length of an ordering key, in bytes.
 pub const ORDERING_KEY_BYTES_MAX: usize = 256;
-/// Maximum number of jobs in each list (running and waiting) of a limit's explanation.
+/// Maximum number of running jobs, and of waiting jobs, that `ExplainLimit` lists for one limit.
 pub const EXPLAINED_JOBS_MAX: usize = 100;
-/// Maximum number of running jobs that a job's explanation lists as holding a limit.
+/// Maximum number of running jobs that `ExplainJob` lists as occupying a concurrency limit that blocks the job.
 pub const EXPLAINED_HOLDERS_MAX: usize = 20;
-/// Maximum number of jobs in one call or frame.
+/// Maximum number of jobs in one call, or in one message of an enqueue stream.
 pub const JOBS_MAX: usize = 10_000;
-/// Maximum total size of the payloads in one call or frame, in bytes.
+/// Maximum total size of the payloads in one call, or in one message of an enqueue stream, in bytes.
 pub const JOBS_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of items per page.
 pub const PAGE_SIZE_MAX: u32 = 1_000;
@@ -50,15 +51,15 @@ pub const WORKER_NAMES_MAX: usize = 1_000;
 pub const WORKER_MESSAGE_BYTES_DEFAULT: u32 = 4 << 20;
 /// Minimum message size that a worker must accept. See [`WORKER_MESSAGE_BYTES_DEFAULT`].
 pub const WORKER_MESSAGE_BYTES_MIN: u32 = 64 << 10;
-/// Maximum number of credits in one frame.
+/// Maximum number of free slots (credits) that a worker announces in one message.
 pub const CREDITS_MAX: u32 = 10_000;
-/// Minimum session TTL, the period of silence after which a session is considered lost.
+/// Minimum TTL of a worker session, the period of silence after which the session is considered lost.
 pub const SESSION_TTL_MIN: Millis = 1_000;
-/// Maximum session TTL.
+/// Maximum TTL of a worker session, the period of silence after which the session is considered lost.
 pub const SESSION_TTL_MAX: Millis = 600_000;
-/// Default session TTL.
+/// Default TTL of a worker session, the period of silence after which the session is considered lost.
 pub const SESSION_TTL_DEFAULT: Millis = 10_000;
-/// Maximum number of slots of a worker that fetches jobs with individual calls.
+/// Maximum number of slots (concurrent jobs) of a worker that polls with `FetchJobs` instead of using a stream.
 pub const FETCH_SLOTS_MAX: u32 = 100;
 /// Maximum time that a fetch call waits for jobs.
 pub const FETCH_WAIT_MAX: Millis = 60_000;
@@ -68,11 +69,11 @@ pub const FETCH_WAIT_DEFAULT: Millis = 20_000;
 pub const RESULT_BYTES_MAX: usize = 64 << 10;
 /// Maximum size of a job checkpoint: 64 KiB plus encryption overhead.
 pub const CHECKPOINT_BYTES_MAX: usize = (64 << 10) + 256;
-/// Maximum length of a progress unit, in bytes. Longer text is truncated.
+/// Maximum length of the name of the unit in which a job reports its progress, in bytes. Longer text is truncated.
 pub const PROGRESS_UNIT_BYTES_MAX: usize = 32;
 /// Maximum length of a progress message in bytes, including any encryption overhead. Longer text is truncated.
 pub const PROGRESS_MESSAGE_BYTES_MAX: usize = 512;
-/// Maximum length of an error's class, in bytes. Longer text is truncated.
+/// Maximum length of the class (type name) of a failed attempt's error, in bytes. Longer text is truncated.
 pub const ERROR_CLASS_BYTES_MAX: usize = 128;
 /// Maximum length of an error's message, in bytes. Longer text is truncated.
 pub const ERROR_MESSAGE_BYTES_MAX: usize = 4 << 10;
@@ -84,9 +85,9 @@ pub const LOG_LINE_BYTES_MAX: usize = 4 << 10;
 pub const NOTE_BYTES_MAX: usize = 1_024;
 /// Default period of a rate limit.
 pub const RATE_PERIOD_DEFAULT: Millis = 1_000;
-/// Maximum number of frames in flight on one enqueue stream.
+/// Maximum number of unanswered request messages on one enqueue stream.
 pub const STREAM_FRAMES_MAX: usize = 64;
-/// Maximum size of a message, in bytes. It exceeds [`JOBS_BYTES_MAX`] to allow for names and framing.
+/// Maximum size of a message of the public API, in bytes. It exceeds [`JOBS_BYTES_MAX`] to allow for names and framing.
 pub const MESSAGE_BYTES_MAX: usize = 20 << 20;
 /// Maximum time that `WaitJob` waits.
 pub const WAIT_MAX: Duration = Duration::from_mins(10);
@@ -102,7 +103,9 @@ pub(crate) const TITLE_BYTES_MAX: usize = 128;
 pub(crate) const EVENT_ID_BYTES_MAX: usize = 128;
 /// Maximum length of an event's key, in bytes.
 pub(crate) const EVENT_KEY_BYTES_MAX: usize = 256;
-/// Maximum number of history searches for one call, after which the client is asked to retry.
+/// Maximum number of times that one call searches the history of finished jobs and finds the search outdated, after
+/// which the client is asked to retry.
 pub(crate) const SEARCHES_MAX: u32 = 3;
-/// Maximum number of tenants, queues or lanes that a list call reads per acquisition of the state lock.
+/// Maximum number of tenants, queues or lanes (groups of a tenant's jobs with the same routing and limits) that a list
+/// call reads per acquisition of the state lock.
 pub(crate) const ROWS_PER_LOCK: usize = 1_000;

@@ -1,11 +1,11 @@
 //! The table that maps each RPC of `muster.v1` to its handler. The required right is declared in `proto/`.
 
-/// Passes the table of ordinary calls to the macro `$consumer`. Long-running calls are declared with
+/// Passes the table of RPCs that neither stream nor wait to the macro `$consumer`. Long-running calls are declared with
 /// [`Service`](crate::Service), because each has its own stream types.
 ///
-/// An entry consists of the admission rule (`call`, or `call_with_jobs` if the request contains new jobs), the handler, and the
-/// message types. A call belongs under `per_job` if an application may make it for every job. Only those calls are compiled in this
-/// crate; `muster-admin-calls` compiles the others.
+/// An entry consists of the admission rule (`call`, or `call_with_jobs` if the request contains new jobs), the handler,
+/// and the message types. A call belongs under `per_job` if an application may make it for every job. Only those calls
+/// are compiled in this crate; `muster-admin-calls` compiles the others.
 #[macro_export]
 macro_rules! call_table {
     ($consumer:ident) => {

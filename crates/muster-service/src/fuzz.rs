@@ -93,7 +93,7 @@ fn worker(bytes: &[u8]) {
         assert_names_field(&violation);
     }
     if let Ok(frame) = v1::WorkerFrame::decode(bytes) {
-        // An invalid note is converted to a failure report.
+        // An invalid heartbeat or progress note is converted to a failure report, so the total is unchanged.
         let item_count = frame.reports.len() + frame.notes.len();
         let valid = validate::frame(frame);
         assert_eq!(valid.reports.len() + valid.notes.len(), item_count);
@@ -117,8 +117,8 @@ fn timeout(bytes: &[u8]) {
     assert!(until <= Instant::now() + LONGEST, "{metadata:?}");
 }
 
-/// Asserts that the core does not reject a validated command as out of range. It may reject the command for reasons
-/// that depend on its state.
+/// Asserts that the state machine does not reject a validated command as out of range. It may reject the command for
+/// reasons that depend on its state.
 fn assert_in_range(command: Command) {
     let mut core = Core::new();
     let batch = CommandBatch {

@@ -33,7 +33,7 @@ impl IdGenerator {
         JobId(id)
     }
 
-    /// Returns a random seed for jitter.
+    /// Returns a random seed for the jitter of a job's retry backoff.
     pub(crate) fn seed(&mut self) -> u64 {
         self.random.random()
     }

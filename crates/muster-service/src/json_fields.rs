@@ -5,7 +5,7 @@ use std::fmt;
 use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-/// The keys and values of an object in their order, including duplicates.
+/// The keys and unparsed values of a JSON object in their original order, including duplicates.
 pub type Fields<'a> = Vec<(String, &'a RawValue)>;
 
 /// Returns the first `limit` fields of an object, or `None` if the value is not an object.

@@ -13,11 +13,12 @@ use crate::services::alerts::Webhook;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ApiOptions {
-    /// Maximum duration of an ordinary call, regardless of the client's timeout. Default `"30s"`.
+    /// Maximum duration of a call that neither streams nor waits for jobs, regardless of the client's timeout. Default
+    /// `"30s"`.
     #[serde(with = "muster_text::duration")]
     pub call_timeout_max: Duration,
-    /// Maximum number of ordinary calls in flight on this node. A single tenant can use at most four fifths of this
-    /// limit and of the next two. Default 4,096.
+    /// Maximum number of calls in flight on this node, excluding streams and waiting calls. A single tenant can use at
+    /// most four fifths of this limit, of `waits_max` and of `streams_max`. Default 4,096.
     pub calls_max: usize,
     /// Maximum number of calls in flight that wait for or watch a job. Default 20,000.
     pub waits_max: usize,
@@ -28,7 +29,8 @@ pub struct ApiOptions {
     pub connections_max: usize,
     /// Makes this node's dashboard read-only. Default false.
     pub dashboard_read_only: bool,
-    /// The origins of the pages that may use watch tokens, such as `https://app.example.com`. Default: none.
+    /// The origins of the web pages that may use watch tokens to follow a job's progress, such as
+    /// `https://app.example.com`. Default: none.
     pub watch_origins: Vec<String>,
     /// Maximum total size of the new jobs on this node that have been received but not yet acknowledged, in bytes. The
     /// same limit applies separately to partially received requests. Default 128 MiB. It is derived from the memory
@@ -41,7 +43,7 @@ pub struct ApiOptions {
     /// Accepts requests without a key under any `Host` header, not only loopback names.
     #[serde(skip)]
     pub any_host: bool,
-    /// The `[identity]` table.
+    /// The settings for authenticating callers, from the `[identity]` table.
     #[serde(skip)]
     pub identity: IdentityOptions,
     /// The path of a Unix socket in the node's data directory, through which local administrators connect without a

@@ -10,7 +10,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::errors::Error;
 
-/// The pool of permits for one category of calls. Cheap to clone.
+/// Limits the calls or bytes in flight for one category of API calls, and each tenant's share of that limit. Cheap to
+/// clone.
 #[derive(Clone)]
 pub struct Permits(Arc<Inner>);
 
@@ -53,7 +54,8 @@ impl Permits {
         }))
     }
 
-    /// Acquires a permit for a call that carries no jobs.
+    /// Acquires a permit for a call that carries no new jobs. Fails if the node's limit or the tenant's share of it has
+    /// been reached.
     pub(crate) fn enter(&self, tenant: &Name) -> Result<Permit, Error> {
         self.enter_as(("others", tenant), tenant, 1)
     }

@@ -82,7 +82,8 @@ impl Service {
         self.api.watch_origins()
     }
 
-    /// Returns the progress of a watch token's target, after cancelling it if `cancel` is set. The token authenticates the caller.
+    /// Returns the progress of the work that a watch token grants access to, after cancelling it if `cancel` is set.
+    /// The token authenticates the caller.
     pub fn watch<'a>(
         &'a self,
         token: &'a str,
@@ -92,7 +93,8 @@ impl Service {
         Box::pin(self.api.watch(token, cancel, from))
     }
 
-    /// Admits an ordinary call. This function and `end` are not generic, so all calls share their code.
+    /// Starts a call that neither streams nor waits: checks its access, and acquires a permit for it. This function and
+    /// `end` are not generic, so all calls share their code.
     fn begin(
         &self,
         rpc: &'static Rpc,
@@ -112,7 +114,7 @@ impl Service {
         Ok((caller, admitted))
     }
 
-    /// Records the outcome and duration of an ordinary call.
+    /// Records the outcome of a call that neither streams nor waits in the audit log, and its duration in the metrics.
     fn end(&self, call: Admitted, error: Option<&Error>) {
         self.api.notes().call_completed(call.audit, error);
         metrics::histogram!("muster_api_call_seconds", "call" => call.verb)
@@ -120,16 +122,16 @@ impl Service {
     }
 }
 
-/// The names and the admission rule of an ordinary call.
+/// The names of an RPC that neither streams nor waits, and the function that acquires its permit.
 struct Rpc {
-    /// The name in [`CALLS`], such as `pause_queue`.
+    /// The RPC's name as a metric label in [`CALLS`], such as `pause_queue`.
     verb: &'static str,
-    /// The name in `proto/`, such as `PauseQueue`.
+    /// The RPC's name in `proto/`, such as `PauseQueue`.
     method: &'static str,
     enter: fn(&Permits, &Name) -> Result<Permit, Error>,
 }
 
-/// An ordinary call in flight.
+/// An admitted API call in flight, with its start time, audit context and permit.
 struct Admitted {
     verb: &'static str,
     started: Instant,
@@ -142,17 +144,18 @@ const fn method_of(request: &str) -> &str {
     request.split_at(request.len() - "Request".len()).0
 }
 
-/// The admission rule of a call without new jobs.
+/// Acquires the in-flight permit for an API call that carries no new jobs.
 fn call(permits: &Permits, tenant: &Name) -> Result<Permit, Error> {
     permits.enter(tenant)
 }
 
-/// The admission rule of a call with new jobs.
+/// Acquires the in-flight permit for an API call that carries new jobs. Such calls count against a separate share of
+/// their tenant.
 fn call_with_jobs(permits: &Permits, tenant: &Name) -> Result<Permit, Error> {
     permits.enter_with_jobs(tenant, 1)
 }
 
-/// Runs an ordinary call between [`Service::begin`] and [`Service::end`].
+/// Runs the handler of a call that neither streams nor waits, between [`Service::begin`] and [`Service::end`].
 macro_rules! run {
     ($service:ident, $context:ident, $body:ident, $enter:ident $verb:ident($request:ident)) => {{
         static RPC: Rpc = Rpc {
@@ -191,8 +194,8 @@ macro_rules! ordinary_calls {
             )*
         }
 
-        /// The calls that `muster_api_call_seconds` measures, by their label values: the ordinary calls and the frames
-        /// of `EnqueueStream`.
+        /// The label values of the calls that `muster_api_call_seconds` measures: the calls that neither stream nor
+        /// wait, and the messages of `EnqueueStream`.
         pub const CALLS: &[&str] = &[$(stringify!($verb),)* $(stringify!($admin_verb),)* "enqueue_frame"];
     };
 }

@@ -20,7 +20,8 @@ use crate::server::status::to_status;
 
 /// Maximum estimated size of a decoded request, not counting the contents of strings and payloads.
 const DECODED_BYTES_MAX: u64 = 64 << 20;
-/// Shorter messages cannot reach the limit and are not scanned.
+/// The minimum length of a gRPC message whose decoded size is estimated. Shorter messages cannot reach the memory
+/// limit.
 const SCANNED_FROM: u64 = 64 << 10;
 /// Estimated memory of one field of a decoded message.
 const FIELD_BYTES: u64 = 24;
@@ -34,18 +35,18 @@ const HEADER: u32 = 5;
 enum Cost {
     #[default]
     Nothing,
-    /// An item of a list of strings.
+    /// An element of a repeated string or bytes field.
     Item,
     /// A packed list of numbers.
     Packed,
-    /// A message, by its position in [`Schema::messages`].
+    /// A nested message, with the index of its type in [`Schema::messages`].
     Message(usize),
 }
 
 struct Schema {
-    /// For each message type, the cost of each field by its number.
+    /// For each protobuf message type, the memory cost of decoding each of its fields, by field number.
     messages: Vec<HashMap<u64, Cost>>,
-    /// The request type of each RPC, by path.
+    /// The request type of each RPC, as an index into `messages`, by the RPC's path.
     requests: HashMap<String, usize>,
 }
 
@@ -77,7 +78,7 @@ impl Schema {
     }
 }
 
-/// Returns a layer that applies the limit to every RPC in `pool`.
+/// Returns a layer that rejects requests that would take too much memory once decoded, for every RPC in `pool`.
 pub(super) fn layer(pool: &DescriptorPool) -> MapRequestLayer<impl Fn(Request<Body>) -> Request<Body> + Clone + use<>> {
     let schema = Arc::new(Schema::new(pool));
     MapRequestLayer::new(move |request: Request<Body>| {
@@ -119,7 +120,7 @@ impl HttpBody for Scanned {
     }
 }
 
-/// The meaning of the varint that is being read.
+/// The role of the next varint in a protobuf message: a field's key, its value or its length.
 #[derive(Clone, Copy)]
 enum Expected {
     Key,
@@ -127,20 +128,22 @@ enum Expected {
     Length(Cost),
 }
 
-/// Follows the wire format through a stream of gRPC messages that arrives in arbitrary pieces.
+/// Estimates the decoded size of each gRPC message in a stream, by parsing the protobuf wire format as chunks of any
+/// size arrive.
 struct Scanner {
     schema: Arc<Schema>,
     root: usize,
-    /// Bytes read so far, including those that are still to be skipped.
+    /// The offset in the stream, including field contents that have not arrived yet and will be skipped.
     position: u64,
     skip: u64,
-    /// The end position and type of each enclosing message. Empty between two gRPC messages.
+    /// The end offset and type of each protobuf message that encloses the current position. Empty between two gRPC
+    /// messages.
     open: Vec<(u64, usize)>,
     expected: Expected,
-    /// The header or varint that is being read, and how many of its bytes have arrived.
+    /// The value so far of the gRPC header or varint that is being read. `digits` counts its bytes that have arrived.
     number: u64,
     digits: u32,
-    /// Estimated size of the current gRPC message.
+    /// The estimated memory in bytes that the current gRPC message will take once decoded.
     decoded: u64,
 }
 
@@ -191,7 +194,8 @@ impl Scanner {
         self.position += length;
     }
 
-    /// Handles a complete header or varint.
+    /// Processes a complete gRPC header or protobuf varint. Fails if the message is malformed or would be too large
+    /// once decoded.
     fn take(&mut self, number: u64) -> Result<(), Error> {
         let Some((end, message)) = self.open.last().copied() else {
             let length = number & u64::from(u32::MAX);

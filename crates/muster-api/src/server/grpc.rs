@@ -190,7 +190,7 @@ fn context(headers: http::HeaderMap, mut extensions: http::Extensions) -> Result
     Ok(CallContext { access, headers })
 }
 
-/// A codec that passes messages in their encoded form.
+/// A gRPC codec that passes protobuf messages through as bytes, without encoding or decoding them.
 struct EncodedMessages;
 
 impl Codec for EncodedMessages {

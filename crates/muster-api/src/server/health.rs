@@ -37,13 +37,14 @@ pub(crate) const SERVICES: [&str; 24] = [
     "muster.v1.WatchTokenService",
 ];
 
-/// The maximum age of the last confirmation by a leader. A confirmation is requested every second, but a busy leader
-/// may respond late, which must not make a load balancer remove every node.
+/// How long the node still reports itself as healthy after a leader last confirmed that its state is current. A
+/// confirmation is requested every second, but a busy leader may respond late, which must not make a load balancer
+/// remove every node.
 const CONFIRMATION_AGE_MAX: Duration = Duration::from_secs(5);
-/// The interval between health checks.
+/// The interval at which the node re-evaluates the status that its gRPC health service reports.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Updates the reported health until Raft or the node stops.
+/// Keeps the status of the gRPC health service up to date until Raft or the node stops.
 pub(crate) async fn follow(node: Node, reporter: HealthReporter, stopping: CancellationToken) {
     let (mut roles, age) = (node.raft().role(), node.raft().age());
     drop(node);

@@ -87,7 +87,7 @@ impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for Metered<S
     }
 }
 
-/// A request body that holds a permit for each partially received message.
+/// A request body that holds a memory permit for each gRPC message until the message has fully arrived.
 struct MeteredBody {
     body: Body,
     permits: Permits,
@@ -98,12 +98,12 @@ struct MeteredBody {
     partial: Option<PartialMessage>,
 }
 
-/// The permit and deadline of a partially received message. The deadline prevents a stalled client from locking out
-/// other clients.
+/// The memory permit and deadline of a partially received gRPC message. The deadline prevents a stalled client from
+/// locking out other clients.
 struct PartialMessage {
     _permit: Permit,
-    /// The deadline timer. It starts when this node first waits for the client, because the client cannot send while
-    /// the node is not reading.
+    /// The timer for receiving the rest of the message. It starts when this node first waits for the client, because
+    /// the client cannot send while the node is not reading.
     end: Option<Pin<Box<Sleep>>>,
 }
 
@@ -165,11 +165,11 @@ impl HttpBody for MeteredBody {
 /// The length of the header before each gRPC message: a flag byte and the message length.
 const HEADER: usize = 5;
 
-/// Tracks the message boundaries in a stream of bytes.
+/// Tracks where each gRPC message starts and ends in a stream of bytes.
 #[derive(Default)]
 struct MessageBoundaries {
     header: [u8; HEADER],
-    /// The number of header bytes received.
+    /// The number of bytes received of the current gRPC message's header.
     header_received: usize,
     /// The length of the current message, and the number of its bytes that have not arrived yet.
     size: usize,
@@ -177,7 +177,7 @@ struct MessageBoundaries {
 }
 
 impl MessageBoundaries {
-    /// Consumes bytes. Returns `true` if at least one message ended in them.
+    /// Consumes the next bytes of the stream. Returns `true` if they complete at least one gRPC message.
     fn advance(&mut self, mut bytes: &[u8]) -> bool {
         let mut ended = false;
         while !bytes.is_empty() {

@@ -31,9 +31,9 @@ use tonic::transport::{self, Server};
 use crate::server::auth::AuthMiddleware;
 use crate::server::json::JsonLayer;
 
-/// The flow-control window of one stream, which is large enough for a frame of jobs.
+/// The HTTP/2 flow-control window of one stream, which is large enough for one message of an enqueue stream.
 const STREAM_WINDOW: u32 = 4 << 20;
-/// The flow-control window of one connection.
+/// The HTTP/2 flow-control window of one connection.
 const CONNECTION_WINDOW: u32 = 16 << 20;
 /// The interval between keepalive pings on an idle connection.
 const KEEPALIVE: Duration = Duration::from_secs(10);
@@ -114,10 +114,10 @@ fn identify(connection: Connection) -> Connection<Peer> {
     connection.with_info(peer)
 }
 
-/// The services that all listeners of a node share.
+/// The API routes and their state, shared by a node's TCP listener and its Unix socket.
 struct Services {
     routes: axum::Router,
-    /// The endpoints that authenticate their callers with watch tokens.
+    /// The HTTP endpoints that let the holder of a watch token read progress or cancel, without an API key.
     watch: axum::Router,
     json: JsonLayer,
     guard: Arc<Guard>,
@@ -162,7 +162,7 @@ impl Services {
     }
 }
 
-/// Returns a server with the connection settings applied.
+/// Returns a gRPC server builder with the API's flow-control, keepalive and connection age settings.
 fn server(age_max: Option<Duration>) -> Server {
     let server = Server::builder();
     let server = match age_max {

@@ -14,7 +14,7 @@ use tonic::service::Routes;
 use tonic_reflection::server::{Builder, Error};
 use tower::Service;
 
-/// Adds both versions of the reflection protocol.
+/// Adds the gRPC reflection services `v1` and `v1alpha` to `routes`.
 pub(super) fn add_to(routes: Routes) -> Routes {
     routes
         .add_service(Lazy::new(|| builder().build_v1()))
@@ -54,7 +54,7 @@ where
     type Error = Infallible;
     type Future = Either<S::Future, Ready<Result<Response<Body>, Infallible>>>;
 
-    /// Generated gRPC servers are always ready.
+    /// Reports the service as ready without building it, because generated gRPC servers are always ready.
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
     }

@@ -28,12 +28,13 @@ pub(crate) fn to_status(error: Error) -> Status {
     Status::with_error_details(Code::from(reason.code() as i32), error.to_string(), details)
 }
 
-/// Converts a failure to read a stream of requests. [`from_stream_error`] restores the status.
+/// Wraps the gRPC status of a failed request stream in the service's error type. [`from_stream_error`] restores the
+/// status.
 pub(crate) fn to_stream_error(status: Status) -> StreamError {
     StreamError::Transport(std::sync::Arc::new(with_reason(status)))
 }
 
-/// Converts the error that ends a stream of responses.
+/// Converts the error that ends a stream of responses to a gRPC status.
 pub(crate) fn from_stream_error(error: StreamError) -> Status {
     match error {
         StreamError::Call(error) => to_status(error),
@@ -44,7 +45,8 @@ pub(crate) fn from_stream_error(error: StreamError) -> Status {
     }
 }
 
-/// Adds a reason to a status that the gRPC library generated for a request. Returns any other status unchanged.
+/// Adds a machine-readable error reason to a status with which the gRPC library rejected a request. Returns any other
+/// status unchanged.
 pub(crate) fn with_reason(status: Status) -> Status {
     if !status.details().is_empty() {
         return status;

@@ -1,5 +1,5 @@
-//! Adds a reason to requests that the gRPC library rejects before they reach a handler, so that clients can distinguish
-//! these errors from those of a proxy.
+//! Adds a machine-readable reason to the errors with which the gRPC library rejects requests before they reach a
+//! handler, so that clients can distinguish these errors from those of a proxy.
 
 use std::task::{Context, Poll};
 
@@ -11,7 +11,7 @@ use tonic::{Code, Status};
 
 use crate::server::status::with_reason;
 
-/// Wraps a service so that all of its errors have a reason.
+/// Wraps a gRPC service so that the errors that the gRPC library generates also have a machine-readable reason.
 #[derive(Clone)]
 pub(crate) struct WithReasons<S>(pub(crate) S);
 

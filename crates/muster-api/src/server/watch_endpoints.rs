@@ -1,4 +1,5 @@
-//! The endpoints for watch tokens. Pages of other origins may call only these endpoints, which accept no other credential.
+//! The HTTP endpoints with which an end user's browser reads progress or cancels, using a watch token. Web pages of
+//! other origins may call only these endpoints, which accept no other credential.
 
 use std::sync::Arc;
 

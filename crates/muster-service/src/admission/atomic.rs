@@ -10,7 +10,8 @@ use crate::errors::Error;
 use crate::validate::Context;
 
 impl Api {
-    /// Returns the context for validating the jobs of `owner`.
+    /// Returns the context for validating new jobs of the tenant `owner`: the current time, its payload limit and the
+    /// caller's name.
     pub(crate) fn validation_context(&self, owner: &TenantView, access: &Access) -> Context {
         let mut context = Context::new(self.raft().clock(), 0);
         context.use_tenant(&owner.name, owner.settings.payload_bytes_max);
@@ -29,7 +30,8 @@ impl Api {
         Ok(admitted?)
     }
 
-    /// Checks the feature level and the memory budget for the jobs, and then uploads their large payloads.
+    /// Prepares jobs that are to be accepted atomically: checks the cluster's feature level and the tenant's memory
+    /// budget, and then uploads their large payloads.
     pub(crate) async fn prepare(
         &self,
         owner: &TenantView,

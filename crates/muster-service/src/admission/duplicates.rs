@@ -9,10 +9,11 @@ use muster_store::{KnownJob, StateStore};
 
 use crate::errors::Error;
 
-/// The maximum number of lookups that run inline. A call that needs more runs them on a blocking thread.
+/// The maximum number of duplicate lookups in the job history that run on the calling task. A call that needs more runs
+/// them on a blocking thread.
 const INLINE_MAX: usize = 32;
 
-/// A job for which the history is searched.
+/// A new job whose id and idempotency key are looked up in the history of finished jobs, to detect a duplicate.
 pub(crate) struct DuplicateQuery {
     /// The tenant that owns the job.
     pub(crate) tenant: TenantId,
@@ -20,7 +21,8 @@ pub(crate) struct DuplicateQuery {
     pub(crate) spec: JobSpec,
     /// Whether the client supplied the id, in which case it may have been used before.
     pub(crate) id_given: bool,
-    /// Whether an earlier job with this id may exist only in the history.
+    /// Whether an earlier job with this id may have finished and left the state machine's memory, so that the history
+    /// must be searched for it.
     id_forgotten: bool,
 }
 
@@ -34,8 +36,8 @@ impl DuplicateQuery {
         }
     }
 
-    /// Asks the core whether the history must be searched for the id. The core can rule this out for a recently
-    /// generated id.
+    /// Asks the state machine whether the history of finished jobs must be searched for this job's id. It can rule this
+    /// out for a recently generated id.
     pub(crate) fn check_id_forgotten(&mut self, core: &Core) {
         self.id_forgotten = self.id_given && core.may_have_forgotten(self.spec.id);
     }
@@ -45,8 +47,8 @@ impl DuplicateQuery {
     }
 }
 
-/// Searches the history for each job. Returns the queries and, in the same order, their results: `None`, the original
-/// job, or a conflict.
+/// Searches the history of finished jobs for an earlier job with each new job's id or idempotency key. Returns the
+/// queries and, in the same order, their results: `None`, the original job, or a conflict.
 pub(crate) async fn search(
     store: &StateStore,
     now: Timestamp,

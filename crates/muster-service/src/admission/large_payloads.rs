@@ -13,11 +13,12 @@ use crate::bounds::JOBS_BYTES_MAX;
 use crate::errors::Error;
 use crate::validate::large_payload::LargePayloadPolicy;
 
-/// The maximum number of concurrent uploads per call.
+/// The maximum number of large payloads that one call uploads to the object store concurrently.
 const CONCURRENT_UPLOADS: usize = 16;
 
 impl Api {
-    /// Returns how this node currently handles large payloads.
+    /// Returns whether this node can currently store payloads that are too large for the log in the object store, and
+    /// otherwise why not.
     pub(crate) fn large_payloads(&self) -> LargePayloadPolicy {
         if self.payloads().is_none() {
             LargePayloadPolicy::NoObjectStore

@@ -1,4 +1,4 @@
-//! Rejects requests that need a higher feature level.
+//! Rejects requests that need a feature that the cluster has not activated yet.
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ const LEVEL_WAIT: Duration = Duration::from_secs(3);
 const LEVEL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Api {
-    /// Rejects the use of `field` unless the feature is active, because an older node could not read the command.
+    /// Rejects the use of the request field `field` unless the cluster has activated the feature, because an older node
+    /// could not read the command.
     pub(crate) async fn require_feature(
         &self,
         feature: Feature,
@@ -27,8 +28,8 @@ impl Api {
             .await
     }
 
-    /// Rejects a request whose feature is not active. `propose` calls this for every command, so a handler calls it only if it has an
-    /// effect or a response before it proposes.
+    /// Rejects a request that needs a feature that the cluster has not activated. `propose` calls this for every
+    /// command, so a handler calls it only if it has an effect or a response before it proposes.
     pub(crate) async fn check_level(&self, required: Option<RequiredLevel>, deadline: Instant) -> Result<(), Error> {
         match required {
             // Boxed, because this case is rare and would enlarge the future of every call.
@@ -67,14 +68,15 @@ impl Api {
         }
     }
 
-    /// Returns the caller's name to record in its jobs, or `None` before the upgrade, because release 0.2 could not
-    /// read it.
+    /// Returns the caller's name to record in the jobs that it enqueues, or `None` until the cluster has been upgraded,
+    /// because release 0.2 could not read it.
     pub(crate) fn enqueuer(&self, access: &Access) -> Option<Name> {
         access.name().filter(|_| self.has(Feature::EnqueuedBy)).cloned()
     }
 }
 
-/// Returns an option of a job in an enqueue request that needs the upgrade.
+/// Returns the feature that a job in an enqueue request requires, if it uses an option that is available only after a
+/// cluster upgrade.
 pub(crate) fn new_enqueue_option(job: &v1::JobSpec) -> Option<RequiredLevel> {
     let max_wait = job.unique.as_ref().and_then(|unique| unique.max_wait);
     let policy = job.backoff.as_ref().and_then(|backoff| backoff.policy.as_ref());

@@ -1,4 +1,4 @@
-//! Checks that new jobs pass before they are proposed: duplicates, quotas, memory and payload size.
+//! The checks on new jobs before they are proposed: duplicates, quotas, memory and payload size.
 
 pub(crate) mod atomic;
 pub(crate) mod duplicates;

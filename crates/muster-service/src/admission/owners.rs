@@ -25,14 +25,14 @@ pub(crate) struct Owner {
     _permit: Permit,
 }
 
-/// The owners of a call's jobs, by tenant name. An error applies to all jobs of that tenant.
+/// The tenants that own the jobs of one call, by name. If a tenant is rejected, its error applies to all of its jobs.
 pub(crate) struct Owners {
     caller: Name,
     by_name: BTreeMap<String, Result<Owner, Error>>,
 }
 
 impl Owners {
-    /// Returns the owner of one of the call's jobs.
+    /// Returns the tenant that owns one of the call's jobs, or the error with which that tenant was rejected.
     pub(crate) fn of(&self, job: &v1::JobSpec) -> Result<&Owner, Error> {
         match self.by_name.get(owner(job, &self.caller)) {
             Some(Ok(owner)) => Ok(owner),
@@ -47,8 +47,8 @@ impl Owners {
 }
 
 impl Api {
-    /// Resolves the owners of all jobs and acquires permits for the size of their jobs. Fails if all jobs belong to the
-    /// caller's own tenant and that tenant is rejected.
+    /// Resolves the tenants of all jobs in a call, and acquires permits for the size of their jobs. Fails if all jobs
+    /// belong to the caller's own tenant and that tenant is rejected.
     pub(crate) async fn owners(
         &self,
         access: &Access,

@@ -8,10 +8,11 @@ use crate::bounds::{JOBS_BYTES_MAX, JOBS_MAX};
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
-/// The outcome of one job in a call.
+/// The result of enqueueing one job of a call: the accepted job, or the reason for its rejection.
 pub(crate) type Outcome = Result<Enqueued, Error>;
 
-/// The jobs of a call that have no outcome yet, grouped by tenant, with their positions in the call.
+/// The jobs of an enqueue call that have been neither accepted nor rejected yet, grouped by tenant, with their
+/// positions in the call.
 pub(crate) struct Pending {
     pub(crate) all_or_nothing: bool,
     pub(crate) wanted: Vec<DuplicateQuery>,
@@ -44,7 +45,8 @@ impl Pending {
         rest
     }
 
-    /// Records the replies as outcomes and returns the jobs for which the history must be searched again.
+    /// Records the state machine's replies as the jobs' outcomes. Returns the jobs whose duplicate search of the
+    /// history was outdated and must be repeated.
     pub(crate) fn keep_unsearched(self, replies: Vec<Outcome>, outcomes: &mut [Option<Outcome>]) -> Self {
         let again = |reply: &Outcome| matches!(reply, Err(Error::Refused(Refusal::SearchHistoryAgain { .. })));
         if self.all_or_nothing && replies.iter().any(again) {

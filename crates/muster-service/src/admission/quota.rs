@@ -13,7 +13,8 @@ use crate::errors::Error;
 impl Api {
     /// Rejects the new jobs that exceed a quota or the memory budget, and returns the others.
     pub(crate) fn reject_over_capacity(&self, pending: Pending, outcomes: &mut [Option<Outcome>]) -> Pending {
-        // Use the clock, because the replicated time does not advance while this check rejects every job.
+        // Use the node's clock, because the state machine's time advances only with log entries, and there may be none
+        // while this check rejects every job.
         let now = self.raft().clock();
         let memory = self.raft().memory();
         match self.raft().read(|core| capacity_errors(core, &pending, now, memory)) {
@@ -42,7 +43,7 @@ fn capacity_errors(core: &Core, pending: &Pending, now: Timestamp, memory: Memor
     Some(errors)
 }
 
-/// Like `capacity_errors`, but for the jobs of one tenant.
+/// Returns the quota or memory error for each new job of one tenant, or `None` if all of them fit.
 fn tenant_capacity_errors(
     core: &Core,
     jobs: &[DuplicateQuery],

@@ -13,8 +13,9 @@ use crate::bounds::SEARCHES_MAX;
 use crate::errors::Error;
 
 impl Api {
-    /// Repeats `attempt`, which searches the history and proposes, until its search is recent enough. It receives its state and the applied
-    /// index from before the search, and returns `Continue` with the state for the next attempt if the search was stale.
+    /// Repeats `attempt`, which searches the history of finished jobs and then proposes a command, until the state
+    /// machine accepts its search as recent enough. It receives its state and the applied index from before the search,
+    /// and returns `Continue` with the state for the next attempt if the search was stale.
     pub(crate) async fn search_and_propose<S, T, F>(
         &self,
         deadline: Instant,
@@ -36,7 +37,8 @@ impl Api {
     }
 }
 
-/// Converts the result of a stateless attempt for [`Api::search_and_propose`]. A stale search becomes `Continue`.
+/// Converts the result of a stateless attempt for [`Api::search_and_propose`]. A rejection because the history search
+/// was outdated becomes `Continue`, which repeats the attempt.
 pub(crate) fn unless_stale<T>(result: Result<T, Error>) -> Result<ControlFlow<T>, Error> {
     match result {
         Err(Error::Refused(Refusal::SearchHistoryAgain { .. })) => Ok(ControlFlow::Continue(())),

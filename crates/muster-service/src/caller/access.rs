@@ -30,9 +30,9 @@ pub struct Access {
 #[derive(Clone)]
 pub(crate) struct Principal {
     pub(crate) credential: Credential,
-    /// The display name.
+    /// The caller's display name, as shown in the audit log.
     pub(crate) name: Name,
-    /// The issuer and subject of a token.
+    /// The issuer and subject of the caller's token, if it authenticated with an identity provider.
     pub(crate) account: Option<(Name, Name)>,
     pub(crate) grants: Arc<[Grant]>,
     pub(crate) guard: Arc<Guard>,
@@ -113,7 +113,8 @@ impl Access {
         &self.tenant
     }
 
-    /// Returns the id that the named tenant had when the call started, if it is known.
+    /// Returns the id that `tenant` had when the call was admitted. Returns `None` if it is not the tenant of the call,
+    /// or the caller is not authenticated.
     pub(crate) fn owner(&self, tenant: &Name) -> Option<TenantId> {
         self.owner.filter(|_| *tenant == self.tenant)
     }
@@ -145,7 +146,8 @@ impl Access {
         Some(call)
     }
 
-    /// Fails unless the guard admitted the caller for this RPC. The guard checks only the right that the admitted RPC requires.
+    /// Fails unless the caller was authorised for the RPC `method`. Authorisation checks only the right of one RPC, so
+    /// its result must not be used for another.
     pub(crate) fn check_admitted_for(&self, method: &str) -> Result<(), Error> {
         match &self.origin.call {
             Some(call) if &*call.name == method => Ok(()),
@@ -235,8 +237,8 @@ impl Access {
         role_in(&holder.grants, Some(tenant)).is_some_and(|role| role.has(right))
     }
 
-    /// Removes and returns the reports for jobs of tenants in which the caller lacks the `Work` right. Such jobs are
-    /// treated as nonexistent.
+    /// Removes and returns a worker's attempt reports for jobs of tenants in which the caller lacks the `Work` right.
+    /// Such jobs are treated as nonexistent.
     pub(crate) fn take_foreign(&self, reports: &mut Vec<AttemptReport>) -> Vec<AttemptReport> {
         let Some(holder) = &self.holder else { return Vec::new() };
         if reports.is_empty() || self.check_all(Right::Work).is_ok() {
@@ -252,7 +254,8 @@ impl Access {
             .read(|core| reports.extract_if(.., |report| is_foreign(core, report)).collect())
     }
 
-    /// Silently drops the notes for jobs of tenants in which the caller lacks the `Work` right.
+    /// Silently drops a worker's heartbeats and progress updates for jobs of tenants in which the caller lacks the
+    /// `Work` right.
     pub(crate) fn drop_foreign_notes(&self, notes: &mut Vec<Note>) {
         let Some(holder) = &self.holder else { return };
         if notes.is_empty() || self.check_all(Right::Work).is_ok() {
@@ -268,7 +271,8 @@ impl Access {
             .read(|core| notes.retain(|note| !of_others(core, note)));
     }
 
-    /// Returns whether the caller may issue these grants. A caller cannot grant a right that it does not have.
+    /// Returns whether the caller may give these roles to an API key. A caller cannot grant a right that it does not
+    /// have.
     pub(crate) fn may_grant(&self, grants: &[Grant]) -> bool {
         let Some(holder) = &self.holder else { return true };
         grants.iter().all(|grant| {

@@ -14,9 +14,9 @@ use crate::caller::access::Access;
 
 /// The maximum length of the request text and of the object name in an audit record, in bytes.
 pub(crate) const TEXT_MAX: usize = 1_024;
-/// The maximum number of list items in a recorded request.
+/// The maximum number of items of each list in a request that its audit record includes.
 const ITEMS_MAX: usize = 16;
-/// The request fields that identify the object of a call.
+/// The names of the request fields that identify what a call acts on, which its audit record lists as the object.
 const OBJECTS: [&str; 14] = [
     "id",
     "job_id",
@@ -59,7 +59,8 @@ pub(crate) struct AuditContext(Option<Arc<Inner>>);
 struct Inner {
     call: Mutex<AuditedCall>,
     access: Access,
-    /// Whether the record was attached to a proposed command. If so, it is written with that command or not at all.
+    /// Whether the call's audit record was attached to a proposed command. If so, it is written with that command or
+    /// not at all.
     proposed: AtomicBool,
 }
 
@@ -81,7 +82,8 @@ impl AuditContext {
         CURRENT_CALL.scope(self, work)
     }
 
-    /// Files the current call under the tenant that owns its object, which may differ from the tenant of the call.
+    /// Files the current call's audit record under the tenant that owns the affected object, which may differ from the
+    /// tenant of the call.
     ///
     /// A `tenant` of `None` means several tenants, so that only callers who can read the records of all tenants see the
     /// record. Pass `object` if the request does not name it.
@@ -111,14 +113,16 @@ impl AuditContext {
         }
     }
 
-    /// Returns the audit record and the caller's access, unless the record was proposed with a command.
+    /// Returns the call's audit record and the caller's access if the record still has to be written. Returns `None` if
+    /// the call is not audited or the record was proposed with a command.
     pub(crate) fn unproposed(&self) -> Option<(AuditedCall, &Access)> {
         let context = self.0.as_ref()?;
         (!context.proposed.load(Ordering::Relaxed)).then(|| (context.call.lock().clone(), &context.access))
     }
 }
 
-/// Returns the objects that a request names and the request as JSON, both without payloads and secrets.
+/// Describes a request for the audit log: returns the names or ids that it acts on, and the request as JSON, both
+/// without payloads and secrets.
 pub fn describe_request(kind: &MessageDescriptor, encoded: &[u8]) -> (String, String) {
     let Ok(mut message) = DynamicMessage::decode(kind.clone(), encoded) else {
         return Default::default();

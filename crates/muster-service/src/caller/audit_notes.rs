@@ -18,28 +18,30 @@ use crate::caller::access::Access;
 use crate::caller::audit_context::{AuditContext, TEXT_MAX};
 use crate::errors::{Code, Error, Reason};
 
-/// The interval at which due notes are written.
+/// The interval at which buffered audit records that are due are written to the audit log.
 const PERIOD: Duration = Duration::from_secs(1);
-/// The timeout for one write. A failed write is retried.
+/// The timeout for one write of buffered audit records. A failed write is retried.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The minimum and maximum interval between two records of similar calls. The interval doubles after each record.
+/// The minimum and maximum interval between two audit records that aggregate similar calls. The interval doubles after
+/// each record.
 const WAIT: Duration = Duration::from_secs(10);
 const WAIT_MAX: Duration = Duration::from_mins(1);
-/// The maximum interval between two records of denied calls.
+/// The maximum interval between two audit records that aggregate similar denied calls.
 const WAIT_DENIED: Duration = Duration::from_hours(1);
-/// The maximum number of groups of similar calls. Further calls are aggregated in a catch-all group.
+/// The maximum number of groups of similar calls that are buffered for the audit log. Further calls are aggregated in a
+/// catch-all group.
 const GROUPS_MAX: usize = 1_000;
 
-/// The maximum number of records per group and interval that list the objects read. Further calls are only counted, so
-/// that a reader cannot flood the log.
+/// The maximum number of audit records that list the objects read by one group of similar calls in one interval.
+/// Further calls are only counted, so that a reader cannot flood the log.
 const RECORDS_MAX: usize = 40;
-/// The maximum number of notes in one command.
+/// The maximum number of buffered audit records in one Raft command.
 const NOTES_MAX: usize = 200;
-/// The timeout for writing the pending notes at shutdown.
+/// The timeout for writing the buffered audit records at shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Identifies a group of similar calls: the key id, the caller's name and address, the method, the tenant's name and
-/// id, the failure reason, and the account of a token's holder.
+/// Identifies a group of similar calls that share an audit record: the key id, the caller's name and address, the
+/// method, the tenant's name and id, the failure reason, and the account of a token's holder.
 type GroupKey = (
     KeyId,
     Name,
@@ -51,12 +53,13 @@ type GroupKey = (
     Option<(Name, Name)>,
 );
 
-/// The aggregated calls of one group.
+/// Similar calls by one caller that are aggregated before they are written to the audit log.
 struct CallGroup {
     note: AuditNote,
-    /// Earlier notes, whose lists of objects are full.
+    /// Earlier audit records of this group that are not written yet, and whose lists of objects are full.
     full: Vec<AuditNote>,
-    /// When the group is next written, or removed if it has no calls by then.
+    /// The time at which the group's calls are next written to the audit log. The group is removed if it has no calls
+    /// by then.
     due: Instant,
     wait: Duration,
 }
@@ -65,7 +68,7 @@ struct CallGroup {
 #[derive(Clone, Default)]
 pub(crate) struct Notes(Arc<Mutex<BTreeMap<GroupKey, CallGroup>>>);
 
-/// A handle to the task that writes a node's audit notes.
+/// A handle to the task that writes a node's buffered audit records, such as those of reads and denied calls.
 pub struct Writer {
     notes: Notes,
     raft: Raft,
@@ -73,8 +76,8 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Waits for the write in progress, and then writes the notes added since. Call this after the node has stopped
-    /// accepting calls.
+    /// Waits for the write in progress, and then writes the audit records buffered since. Call this after the node has
+    /// stopped accepting calls.
     pub async fn finish(self) {
         let _late = tokio::time::timeout(SHUTDOWN_TIMEOUT, self.task).await;
         self.notes.flush(&self.raft).await;
@@ -82,9 +85,10 @@ impl Writer {
 }
 
 impl Notes {
-    /// Spawns a task that writes notes periodically. Must be called within a Tokio runtime.
+    /// Spawns a task that periodically writes the buffered calls to the audit log. Must be called within a Tokio
+    /// runtime.
     ///
-    /// The task writes all pending notes as soon as shutdown starts, because a cluster that stops as a whole has no
+    /// The task writes all pending records as soon as shutdown starts, because a cluster that stops as a whole has no
     /// leader a moment later.
     pub(crate) fn spawn_writer(raft: Raft, stopping: CancellationToken) -> (Self, Writer) {
         let notes = Self::default();
@@ -101,8 +105,8 @@ impl Notes {
         (notes, writer)
     }
 
-    /// Adds a call. For `tenant`, see [`AuditNote::tenant`]. `failed` is the reason for the failure, or empty if the
-    /// call succeeded.
+    /// Buffers a call for the audit log. For `tenant`, see [`AuditNote::tenant`]. `failed` is the reason for the
+    /// failure, or empty if the call succeeded.
     pub(crate) fn add(&self, call: AuditedCall, tenant: Option<TenantId>, failed: &str) {
         self.add_at(call, tenant, failed, Instant::now());
     }
@@ -177,7 +181,7 @@ impl Notes {
         note.count = note.count.saturating_add(1);
     }
 
-    /// Removes and returns the notes that are due.
+    /// Removes and returns the buffered audit records that are due to be written.
     fn take(&self, now: Instant) -> Vec<AuditNote> {
         let mut taken = Vec::new();
         self.0.lock().retain(|_, group| {
@@ -209,7 +213,7 @@ impl Notes {
         }
     }
 
-    /// Writes all pending notes, whether or not they are due.
+    /// Writes all buffered audit records, whether or not they are due.
     async fn flush(&self, raft: &Raft) {
         let all = record(raft, self.take(Instant::now() + WAIT_DENIED));
         if tokio::time::timeout(SHUTDOWN_TIMEOUT, all).await.is_err() {
@@ -219,7 +223,7 @@ impl Notes {
         }
     }
 
-    /// Records an ordinary call that has completed. Skips a call that proposed a command, which is recorded with that
+    /// Buffers the audit record of a completed call. Skips a call that proposed a command, which is recorded with that
     /// command, and a call that was malformed or found nothing.
     pub(crate) fn call_completed(&self, audit: AuditContext, error: Option<&Error>) {
         let Some((call, access)) = audit.unproposed() else {
@@ -234,7 +238,7 @@ impl Notes {
         }
     }
 
-    /// Records that a long-running call has started or was denied.
+    /// Buffers the audit record of a streaming or waiting call that has started or was denied.
     pub(crate) fn call_started(&self, access: &Access, error: Option<&Error>) {
         match error.map(|error| error.reason().code()) {
             None => self.add_of(access, access.audited(), ""),
@@ -243,7 +247,7 @@ impl Notes {
         }
     }
 
-    /// Records that a job was returned with its data, if it has any.
+    /// Buffers an audit record that the caller read a job's payload, result or other data, if the job has any.
     pub(crate) fn record_job_read(&self, access: &Access, job: &JobRow) {
         let on_cancel = job.spec.extras.as_ref().and_then(|extras| extras.on_cancel.as_ref());
         if on_cancel.is_none_or(|next| next.payload.data.is_empty())
@@ -258,7 +262,8 @@ impl Notes {
         self.record_payload_read(access, &job.spec.id.to_string());
     }
 
-    /// Returns whether the caller may see the payload of a schedule or a similar object, and records the read if so.
+    /// Returns whether the caller may see the job payload of a schedule or a similar object, and records the read in
+    /// the audit log if so.
     pub(crate) fn may_show(&self, access: &Access, object: &str, job: &JobSpec) -> bool {
         let may = access.sees_payloads();
         if may && !job.payload.data.is_empty() {
@@ -283,8 +288,8 @@ async fn record(raft: &Raft, notes: Vec<AuditNote>) {
     for notes in notes.chunks(NOTES_MAX) {
         let (request, notes) = (RequestId(rand::random()), notes.to_vec());
         let command = AuditCommand::Note { request, notes };
-        // Retry until a leader accepts the command or the node stops. The notes that accumulate meanwhile are bounded,
-        // and the request id deduplicates retries.
+        // Retry until a leader accepts the command or the node stops. The records that accumulate meanwhile are
+        // bounded, and the request id deduplicates retries.
         while raft
             .propose(command.clone().into(), Instant::now() + TIMEOUT)
             .await

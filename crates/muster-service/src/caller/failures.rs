@@ -8,16 +8,17 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-/// The number of failures per address that are not delayed, and the window in which failures are counted.
+/// The number of authentication failures per address that are not delayed, and the window in which failures are
+/// counted.
 const UNDELAYED_FAILURES: u32 = 10;
 const FAILURE_WINDOW: Duration = Duration::from_mins(1);
-/// The delay of the responses to further failures.
+/// The delay added to the response to a failed authentication once its address has failed too often.
 const RESPONSE_DELAY: Duration = Duration::from_secs(1);
-/// The maximum number of tracked addresses. While the table is full, an untracked address is delayed as if it had
-/// failed too often.
+/// The maximum number of addresses whose authentication failures are tracked. While the table is full, an untracked
+/// address is delayed as if it had failed too often.
 const ADDRESSES_MAX: usize = 10_000;
-/// The maximum number of concurrently delayed responses. Further responses are sent immediately, so that a flood cannot
-/// exhaust memory.
+/// The maximum number of responses to failed authentications that are delayed concurrently. Further responses are sent
+/// immediately, so that a flood cannot exhaust memory.
 const WAITING_MAX: usize = 1_000;
 
 pub(crate) struct Failures {
@@ -40,7 +41,7 @@ impl Default for Failures {
 }
 
 impl Failures {
-    /// Counts a failure, and sleeps if the address has failed too often.
+    /// Counts an authentication failure, and sleeps if the address has failed too often.
     pub(crate) async fn slow_down(&self, from: Option<IpAddr>) {
         if !from.is_some_and(|from| self.is_too_many(from, Instant::now())) {
             return;

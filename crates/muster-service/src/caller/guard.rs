@@ -29,9 +29,9 @@ use crate::errors::{Error, Violation};
 
 /// The header that carries the caller's credential.
 const AUTHORIZATION_HEADER: &str = "authorization";
-/// The maximum time to catch up with the leader when a key is unknown and may be new.
+/// The maximum time to catch up with the leader when an API key is unknown and may have just been created.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-/// The minimum interval between checks for revoked keys.
+/// The minimum interval between checks for revoked API keys, whose open streams are then closed.
 const REVOCATION_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Authenticates and authorises the callers of this node.
@@ -45,11 +45,11 @@ pub struct Guard {
     failures: Failures,
     uses: Uses,
     pub(crate) external: ExternalIdentities,
-    /// Publishes changes of [`Core::keys_revision`].
+    /// Publishes changes of [`Core::keys_revision`], so that open streams notice when their API key is revoked.
     revision: watch::Sender<u64>,
 }
 
-/// Why a call is not admitted.
+/// The result of a failed authentication or authorisation: the error, and any audit record to write.
 pub struct Denied {
     /// The error for the caller.
     pub error: Box<Error>,
@@ -335,7 +335,8 @@ fn authorized_tenant(
     Ok(tenant)
 }
 
-/// Returns the tenant for a call that does not specify one.
+/// Returns the tenant for a call that does not specify one: the only tenant in which the caller has a role, or else the
+/// default tenant if it has a role there.
 fn implicit_tenant(core: &Core, grants: &[Grant]) -> Result<Name, Error> {
     let names: Vec<&Name> = grants
         .iter()

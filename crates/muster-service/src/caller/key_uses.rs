@@ -8,14 +8,15 @@ use muster_raft::Raft;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The interval at which key uses are recorded. Unrecorded uses are lost if the node exits.
+/// The interval at which the last-use times of API keys are written to the replicated state. Unrecorded uses are lost
+/// if the node exits.
 const PERIOD: Duration = Duration::from_secs(5);
-/// The timeout for recording key uses.
+/// The timeout for committing the last-use times of API keys.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum number of keys in one command. Any other key is recorded when it is next used.
+/// The maximum number of API keys whose use one command records. Any other key is recorded when it is next used.
 const KEYS_MAX: usize = 1_000;
 
-/// The keys whose use in the current hour has not been recorded in the replicated state yet.
+/// The API keys whose use in the current hour has not been recorded in the replicated state yet.
 #[derive(Default)]
 pub(crate) struct Uses(Mutex<BTreeSet<KeyId>>);
 
@@ -27,7 +28,7 @@ impl Uses {
         }
     }
 
-    /// Records key uses periodically. Never completes.
+    /// Periodically writes the last-use times of API keys to the replicated state. Never completes.
     pub(crate) async fn record_periodically(&self, raft: &Raft) {
         loop {
             muster_raft::next_tick(PERIOD).await;

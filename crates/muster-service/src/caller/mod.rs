@@ -38,7 +38,7 @@ pub struct CallContext {
     pub headers: HeaderMap,
 }
 
-/// The context of a call, apart from its request message.
+/// The tenant, permissions, deadline and request id of an API call.
 pub(crate) struct Caller {
     pub(crate) tenant: Name,
     pub(crate) access: Access,

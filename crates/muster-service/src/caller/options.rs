@@ -190,7 +190,8 @@ impl ProviderOptions {
 }
 
 impl RoleOf {
-    /// Validates the mapping. It may omit `tenants` only if `has_tenant_claim` is set.
+    /// Validates this mapping to a role. It may omit `tenants` only if `has_tenant_claim` is set, because the token
+    /// then names the tenants.
     fn validate(&self, has_tenant_claim: bool) -> Result<(), String> {
         let value = &self.value;
         match self.tenants.as_deref() {

@@ -92,7 +92,8 @@ impl ExternalIdentities {
         Some(checked.map_err(token_error).and_then(|token| of_token(&token, options)))
     }
 
-    /// Checks a token with the provider that issued it, or with the last provider if none did.
+    /// Verifies a token with the identity provider that issued it, or with the last provider if none did. Returns
+    /// `None` if the text is not a token or no provider is configured.
     fn check(&self, text: &str) -> Option<(&Configured, Result<Arc<Token>, Refusal>)> {
         let mut outcome = None;
         for configured in self.providers.iter().filter(|_| is_token(text)) {
@@ -186,7 +187,8 @@ fn shortened(text: &str, bytes_max: usize) -> Name {
     text[..text.floor_char_boundary(bytes_max)].into()
 }
 
-/// Returns the roles that a mapping grants. `named` lists the tenants in the caller's token.
+/// Returns the role that a configured mapping grants, paired with each tenant in which it applies (`None` for all).
+/// `named` lists the tenants in the caller's token.
 fn roles(mapping: &RoleOf, named: &[&str]) -> Vec<(Option<Name>, Role)> {
     let role = |tenant| (tenant, mapping.role);
     match &mapping.tenants {

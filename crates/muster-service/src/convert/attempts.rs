@@ -56,7 +56,7 @@ fn attempt(row: &JobRow, (attempt, error): (&Attempt, &JobError), time: TimeOfDa
     }
 }
 
-/// Returns the log of the attempt with this lease.
+/// Returns the lines that the handler logged during the attempt with this lease, in their protobuf form.
 pub(crate) fn logged(row: &JobRow, lease: LeaseId) -> Option<v1::JobLog> {
     let log = &row.logs.iter().find(|log| log.lease == lease)?.log;
     let line = |line: &LogLine| v1::LogLine {

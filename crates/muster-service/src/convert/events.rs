@@ -5,7 +5,7 @@ use muster_proto::v1;
 
 use crate::convert;
 
-/// Converts a job's event wait, as it was specified at enqueue.
+/// Converts the description of the event that a job waits for, as it was specified at enqueue, to protobuf.
 pub(crate) fn wait(wait: &EventWait) -> v1::EventWait {
     v1::EventWait {
         name: wait.name.to_string(),

@@ -12,7 +12,7 @@ use super::groups::group_name;
 use super::time::{TimeOfDay, some_millis};
 use super::{attempts, events, options};
 
-/// Converts a job state to its protobuf number, which equals its number in the core.
+/// Converts a job state to its protobuf enum value, which equals the state machine's number for it.
 pub(crate) fn state(state: JobState) -> i32 {
     match state {
         JobState::Scheduled => v1::JobState::Scheduled,
@@ -54,7 +54,7 @@ pub(crate) fn priority(priority: Priority) -> i32 {
     .into()
 }
 
-/// Converts a payload. The bytes are shared, not copied.
+/// Converts a job's payload to protobuf. The bytes are shared, not copied.
 pub(crate) fn payload(payload: &Payload) -> v1::Payload {
     v1::Payload {
         data: payload.data.clone(),
@@ -78,7 +78,7 @@ pub(crate) fn pairs(pairs: &[(Name, Name)]) -> HashMap<String, String> {
         .collect()
 }
 
-/// Converts a job, including its payload, result and attempts.
+/// Converts a job to protobuf, including its payload, result and attempts.
 pub(crate) fn job(row: &JobRow) -> v1::Job {
     v1::Job {
         payload: Some(v1::Payload {
@@ -215,7 +215,7 @@ pub(crate) fn id(id: Option<JobId>) -> String {
     id.map(|id| id.to_string()).unwrap_or_default()
 }
 
-/// Converts an error, including its stack trace.
+/// Converts the error of a job or attempt to protobuf, including its stack trace.
 pub(crate) fn detailed_error(error: &JobError) -> v1::JobError {
     v1::JobError {
         details: error.details.to_string(),
@@ -223,7 +223,7 @@ pub(crate) fn detailed_error(error: &JobError) -> v1::JobError {
     }
 }
 
-/// Converts an error without its stack trace.
+/// Converts the error of a job or attempt to protobuf, without its stack trace.
 fn job_error(error: &JobError) -> v1::JobError {
     v1::JobError {
         class: error.class.to_string(),
@@ -265,7 +265,8 @@ pub(crate) fn ordering_policy(spec: &JobSpec) -> i32 {
     .into()
 }
 
-/// Returns the sequence number if the job has an ordering key. Otherwise the number is internal and is reported as 0.
+/// Returns the job's sequence number, which gives its order among the jobs with its ordering key. For a job without an
+/// ordering key, the number is internal and is reported as 0.
 pub(super) fn sequence(spec: &JobSpec, sequence: u64) -> u64 {
     if spec.ordering.is_some() { sequence } else { 0 }
 }
@@ -279,7 +280,7 @@ pub(crate) fn enqueued(enqueued: &muster_core::Enqueued) -> v1::Enqueued {
     }
 }
 
-/// Converts the saved steps of a job or a leased job.
+/// Converts the saved results of a job's completed steps to protobuf.
 pub(super) fn steps(steps: &[muster_core::Step]) -> Vec<v1::Step> {
     let step = |step: &muster_core::Step| v1::Step {
         name: step.name.to_string(),
@@ -306,7 +307,7 @@ pub(super) fn parent(end: &ParentEnd) -> v1::ParentResult {
     }
 }
 
-/// Converts a job's origin to its protobuf number.
+/// Converts a job's origin (what created it, such as the API or a schedule) to its protobuf enum value.
 pub(crate) fn origin(origin: Origin) -> i32 {
     match origin {
         Origin::Api => v1::JobOrigin::Api,

@@ -13,7 +13,7 @@ pub(crate) fn rate(rate: RateLimit) -> v1::RateLimit {
     }
 }
 
-/// Converts a limit level to its protobuf number.
+/// Converts the scope of a limit (cluster, tenant, queue, kind or limit key) to its protobuf enum value.
 pub(crate) fn level(level: LimitLevel) -> i32 {
     match level {
         LimitLevel::Cluster => v1::LimitLevel::Cluster,
@@ -25,7 +25,8 @@ pub(crate) fn level(level: LimitLevel) -> i32 {
     .into()
 }
 
-/// Converts a limit rule, with the total usage of its limiters if `summed` is given.
+/// Converts a limit rule to protobuf. `summed` is the total usage across the names that the rule covers, if it should
+/// be included.
 pub(crate) fn limit(rule: &LimitRule, summed: Option<LimitUse>) -> v1::Limit {
     let selector = &rule.selector;
     v1::Limit {

@@ -21,7 +21,7 @@ pub(crate) fn percentiles(histogram: &Histogram) -> Option<v1::Percentiles> {
     })
 }
 
-/// Converts the counts of the period that starts at `from` and lasts for `length`.
+/// Converts the job counts and latencies of the period that starts at `from` and lasts for `length` to protobuf.
 pub(crate) fn activity(counts: &Counts, from: Timestamp, length: Millis) -> v1::Activity {
     v1::Activity {
         from: timestamp(from),

@@ -9,7 +9,8 @@ use super::limits::rate;
 use super::options;
 use super::time::millis;
 
-/// Converts a queue as of the replicated time `now`.
+/// Converts a queue's settings and job counts to protobuf. `now` is the cluster's time, from which the wait of the
+/// oldest job is computed.
 pub(crate) fn queue(view: &QueueView, now: Timestamp) -> v1::Queue {
     let waiting = (view.oldest_available_at != 0).then(|| now.saturating_sub(view.oldest_available_at));
     v1::Queue {
@@ -28,7 +29,8 @@ pub(crate) fn queue(view: &QueueView, now: Timestamp) -> v1::Queue {
     }
 }
 
-/// Converts a tenant as of `now`.
+/// Converts a tenant's settings, job counts and quota usage to protobuf. `now` determines its remaining enqueue rate
+/// tokens.
 pub(crate) fn tenant(view: &TenantView, now: Timestamp) -> v1::Tenant {
     let settings = &view.settings;
     let totals = &view.totals;

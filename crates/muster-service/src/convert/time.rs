@@ -23,7 +23,7 @@ pub(crate) fn millis(millis: Millis) -> prost_types::Duration {
     }
 }
 
-/// Like `millis`, but returns `None` for 0.
+/// Converts a duration in milliseconds to protobuf, or returns `None` for 0.
 pub(crate) fn some_millis(length: Millis) -> Option<prost_types::Duration> {
     (length != 0).then(|| millis(length))
 }
@@ -37,18 +37,21 @@ pub(crate) fn timestamp(at: Timestamp) -> Option<prost_types::Timestamp> {
     })
 }
 
-/// The offset from replicated time to wall-clock time, in milliseconds.
+/// Converts the state machine's timestamps to wall-clock time for responses. It holds the offset between the two, in
+/// milliseconds.
 #[derive(Clone, Copy)]
 pub(crate) struct TimeOfDay(pub(crate) i64);
 
 impl TimeOfDay {
-    /// Converts a replicated timestamp to wall-clock time. 0 and the maximum timestamp mean "never" and become `None`.
+    /// Converts a timestamp of the state machine to wall-clock time. 0 and the maximum timestamp mean "never" and
+    /// become `None`.
     pub(crate) fn of(self, at: Timestamp) -> Option<prost_types::Timestamp> {
         let known = (at != Timestamp::MAX).then_some(at)?;
         timestamp(known).and(timestamp(at.saturating_add_signed(self.0).max(1)))
     }
 
-    /// Converts an estimated time. Returns `None` if it is after the year 9999.
+    /// Converts an estimated time, such as a job's expected end, to wall-clock time. Returns `None` if it is after the
+    /// year 9999.
     pub(crate) fn estimate(self, at: Timestamp) -> Option<prost_types::Timestamp> {
         self.of(at)
             .filter(|_| at.saturating_add_signed(self.0) <= TIMESTAMP_MAX)

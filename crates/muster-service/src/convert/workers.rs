@@ -7,7 +7,7 @@ use super::jobs::{id, ordering_key, pairs, parent, payload, sequence, state, ste
 use super::time::{TimeOfDay, millis, some_millis};
 use super::{events, routing};
 
-/// Converts the counts of the sessions that match each of a job's requirements.
+/// Converts the numbers of worker sessions that meet each of a job's requirements to protobuf.
 pub(crate) fn worker_match(workers: &WorkerMatch) -> v1::WorkerMatch {
     v1::WorkerMatch {
         other_build: workers.other_build,
@@ -25,7 +25,8 @@ pub(crate) fn worker_match(workers: &WorkerMatch) -> v1::WorkerMatch {
     }
 }
 
-/// Converts a group of jobs that no session accepts, as of the replicated time `now`.
+/// Converts a group of jobs that no connected worker accepts to protobuf. `now` is the cluster's time, from which the
+/// wait of the oldest job is computed.
 pub(crate) fn unroutable(view: &UnroutableView, now: Timestamp, time: TimeOfDay) -> v1::UnroutableJobs {
     v1::UnroutableJobs {
         queue: view.what.queue.to_string(),
@@ -80,7 +81,8 @@ pub(crate) fn session_id(id: u128) -> String {
     uuid::Uuid::from_u128(id).to_string()
 }
 
-/// Converts a job that is leased to a worker. `now` is the replicated time.
+/// Converts a leased job to the message that its worker receives. `now` is the cluster's time, from which the attempt's
+/// remaining time is computed.
 pub(crate) fn leased(assignment: &muster_core::Assignment, now: Timestamp) -> v1::LeasedJob {
     let spec = &assignment.spec;
     let time = TimeOfDay(assignment.clock_offset);

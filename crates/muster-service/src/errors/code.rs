@@ -1,4 +1,4 @@
-//! The classes of errors.
+//! The classes of API errors, which correspond to gRPC status codes.
 
 /// The class of an error, from which a front end derives its status. The names and numbers are those of `google.rpc.Code`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,7 +15,7 @@ macro_rules! errors {
         }
 
         impl Reason {
-            /// All reasons.
+            /// All error reasons that the API can return.
             pub const ALL: &[Self] = &[$(Self::$reason,)*];
 
             /// The text in `ErrorInfo.reason`.
@@ -37,7 +37,7 @@ macro_rules! errors {
             Invalid(Violation),
             /// The state machine rejected the command.
             Refused(Refusal),
-            /// A backup failed.
+            /// A backup or another operation on the object store failed.
             Backup(muster_object_storage::Error),
             $($($variant $(($type))? $({ $($field: $field_type),* })?,)*)*
         }
@@ -56,7 +56,7 @@ macro_rules! errors {
 
         #[allow(unused_variables, reason = "each method uses only some fields of a variant")]
         impl Error {
-            /// The reason, which determines the status code.
+            /// Returns the error's machine-readable reason, which determines the status code.
             pub fn reason(&self) -> Reason {
                 use Error::{Backup, Refused};
                 match self {
@@ -77,7 +77,7 @@ macro_rules! errors {
                 }
             }
 
-            /// The entries of `ErrorInfo.metadata`.
+            /// Returns the error's details as key-value pairs, for `ErrorInfo.metadata`.
             pub fn facts(&self) -> std::collections::HashMap<String, String> {
                 use Error::{Backup, Refused};
                 let mut facts: Vec<(&str, String)> = Vec::new();

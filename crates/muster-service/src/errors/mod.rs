@@ -30,7 +30,8 @@ impl From<Violation> for Error {
 pub enum StreamError {
     /// The call failed.
     Call(Error),
-    /// The front end could not read the stream of requests. The service returns this error to it unchanged.
+    /// The protocol layer, such as gRPC, could not read the stream of requests. The service returns this error to that
+    /// layer unchanged.
     Transport(Arc<dyn std::error::Error + Send + Sync>),
 }
 
@@ -46,7 +47,7 @@ impl From<Error> for StreamError {
 pub struct Violation {
     /// The field's protobuf path in the request, such as `jobs[3].kind`.
     pub field: String,
-    /// The value, truncated if it is long.
+    /// The field's invalid value, truncated if it is long.
     pub value: String,
     /// A description of the allowed values.
     pub allowed: String,
@@ -73,7 +74,7 @@ impl Violation {
         }
     }
 
-    /// Prefixes the field's path with `path`.
+    /// Prefixes the invalid field's path with `path`, the location of its enclosing message in the request.
     #[must_use]
     pub fn within(mut self, path: &str) -> Self {
         self.field = format!("{path}.{}", self.field);

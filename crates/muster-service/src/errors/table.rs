@@ -22,7 +22,7 @@ pub const DOMAIN: &str = "muster";
 
 /// The retry delay after an election or a full queue.
 const RETRY_SOON: Duration = Duration::from_millis(100);
-/// The retry delay for a call that has to wait until jobs finish.
+/// The retry delay for a call that is rejected for lack of memory, and so has to wait until jobs finish.
 const RETRY_LATER: Duration = Duration::from_secs(1);
 
 fn queued(what: Waits, own: bool) -> String {
@@ -60,7 +60,8 @@ errors! {
             optional_facts(login.iter().cloned());
     }
     KeyInvalid "KEY_INVALID" Unauthenticated {
-        // The message does not distinguish these cases, so that it reveals nothing about existing keys.
+        // The message does not distinguish a mistyped, revoked or foreign key, so that it reveals nothing about
+        // existing keys.
         KeyInvalid => ("the API key is mistyped, has been revoked, or belongs to another cluster");
     }
     KeyExpired "KEY_EXPIRED" Unauthenticated {

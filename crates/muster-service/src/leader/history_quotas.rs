@@ -11,23 +11,25 @@ use crate::api::Api;
 use crate::errors::Error;
 use crate::services::jobs::list::HISTORY_BUDGET;
 
-/// The pause between two checks.
+/// The pause between two checks of the tenants' quotas on the size of their finished jobs.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// The deadline for reading one page, and for a proposal.
+/// The timeout for reading one page of a tenant's finished jobs, and for committing their removal.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The number of jobs per read. Each can have a payload of several MiB.
+/// The number of finished jobs per read while a tenant's history is measured. Each can have a payload of several MiB.
 const PAGE: usize = 32;
-/// Measuring reads up to a whole quota, so it is repeated only after the history has grown by this fraction of the quota.
+/// A tenant's history is measured again only after it has grown by its quota divided by this number, because a
+/// measurement reads up to a whole quota of jobs.
 const GROWTH_DIVISOR: u64 = 10;
-/// The maximum number of jobs that one command can delete by id.
+/// The maximum number of finished jobs that one command can delete by id.
 const DELETE_MAX: usize = 1_000;
 
-/// The finished jobs that do not fit into a quota.
+/// The finished jobs that must be removed so that a tenant's history fits into its quota.
 #[derive(Default)]
 struct Excess {
-    /// All jobs that finished at or before this log index.
+    /// If set, all of the tenant's jobs that finished at or before this log index are removed.
     up_to: Option<LogIndex>,
-    /// Later jobs that exceed the quota alone, or that finished in the same log entry as jobs that fit.
+    /// More recent jobs that are removed by id: each exceeds the quota alone, or finished in the same log entry as jobs
+    /// that fit.
     jobs: Vec<JobId>,
 }
 
@@ -48,10 +50,11 @@ impl Excess {
     }
 }
 
-/// The last measurement of each tenant: its quota row at that time, and the size that remained.
+/// The last measurement of each tenant's history: its quota record at that time, and the bytes that remained after
+/// trimming.
 type Measured = BTreeMap<TenantId, (HistoryQuotaRow, u64)>;
 
-/// Enforces all quotas.
+/// The leader's task that removes a tenant's oldest finished jobs when its history exceeds its quota.
 #[derive(Default)]
 pub(super) struct HistoryQuotas {
     measured: Measured,
@@ -109,7 +112,8 @@ impl Api {
         Ok(())
     }
 
-    /// Returns the total size of the newest jobs that fit into the quota, and the jobs that do not fit.
+    /// Returns the total size of the tenant's newest finished jobs that fit into its history quota, and the jobs that
+    /// do not fit.
     async fn measure_history(&self, quota: HistoryQuotaRow) -> Result<(u64, Excess), Error> {
         let (mut size, mut excess, mut cursor) = (0, Excess::default(), None);
         let mut full_at = None;

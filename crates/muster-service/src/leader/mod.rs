@@ -16,7 +16,8 @@ use self::redrives::Redrives;
 use self::runner::LeaderTask;
 use crate::api::{Api, WeakApi};
 
-/// Starts all tasks. They end when the node stops.
+/// Starts the background tasks that work only while this node is the leader: bulk redrives, alerts, history quotas and
+/// the payload sweep. They end when the node stops.
 pub(crate) fn start(api: &Api) {
     let sweep = api.payloads().map(|_| run::<PayloadSweep>(api.downgrade()));
     let redrives = run::<Redrives>(api.downgrade());

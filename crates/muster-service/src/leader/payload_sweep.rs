@@ -9,10 +9,11 @@ use super::runner::LeaderTask;
 use crate::api::Api;
 use crate::errors::Error;
 
-/// The interval between sweeps.
+/// The interval between scans of the object store for large payloads whose jobs no longer exist.
 const PERIOD: Duration = Duration::from_hours(1);
 
-/// Runs only on the leader, so that only one node lists the object store.
+/// The task that deletes large payloads whose jobs no longer exist. It runs only on the leader, so that only one node
+/// lists the object store.
 #[derive(Default)]
 pub(super) struct PayloadSweep;
 

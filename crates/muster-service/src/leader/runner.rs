@@ -9,7 +9,8 @@ use tokio::time::{Instant, Sleep};
 use crate::api::Api;
 use crate::errors::Error;
 
-/// The additional pause after a panic, so that a task which always panics does not flood the log.
+/// The additional pause after a leader's periodic task panics, so that a task which always panics does not flood the
+/// log.
 const RESTART_DELAY: Duration = Duration::from_secs(5);
 
 /// Periodic work of the leader. The value is the state between runs; it is reset on a follower and after a panic.
@@ -21,14 +22,15 @@ pub(super) trait LeaderTask<N = Api>: Default {
     /// Whether a pause precedes the first run.
     const STARTS_WITH_PAUSE: bool = false;
 
-    /// Does one round of work.
+    /// Performs one run of the periodic task on the leader.
     async fn run_once(&mut self, node: &N) -> Result<(), Error>;
 
     /// Returns the timer for the next run, given the duration of the previous one. It also paces a follower's leadership checks.
     fn pause(&self, elapsed: Duration) -> Sleep;
 }
 
-/// Runs `T` until `node` returns `None`. The node is not retained during pauses, so that it can shut down.
+/// Runs the task `T` periodically while this node is the leader, until `node` returns `None`. The node is not retained
+/// during pauses, so that it can shut down.
 pub(super) async fn run<T: LeaderTask<N>, N>(node: impl Fn() -> Option<N>, is_leader: impl Fn(&N) -> bool) {
     let mut task = T::default();
     if T::STARTS_WITH_PAUSE {
@@ -64,7 +66,8 @@ mod tests {
 
     use super::*;
 
-    /// The event at one wake-up of the runner.
+    /// The scripted event at one wake-up of the task runner in a test: the run succeeds, fails or panics, or the node
+    /// is a follower.
     #[derive(Clone, Copy, PartialEq)]
     enum Step {
         Succeed,
@@ -78,7 +81,7 @@ mod tests {
         runs: &'a RefCell<Vec<(Instant, u32)>>,
     }
 
-    /// Counts its runs, and pauses for one second.
+    /// A test task that counts its runs, and pauses for one second between them.
     #[derive(Default)]
     struct Counter<const STARTS_WITH_PAUSE: bool>(u32);
 

@@ -13,7 +13,7 @@ use crate::caller::{CallContext, Caller, ResponseStream};
 use crate::convert;
 use crate::errors::{Error, StreamError};
 
-/// The minimum interval between progress reports.
+/// The minimum interval between the progress messages of a backup.
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A backup in progress.
@@ -108,7 +108,7 @@ async fn next(running: Option<RunningBackup>) -> Option<(Answer, Option<RunningB
     Some((answer, None))
 }
 
-/// Waits for the progress to change, and then pauses to limit the rate of reports.
+/// Waits for the backup's progress to change, and then pauses to limit the rate of progress messages.
 async fn changed(progress: &mut watch::Receiver<Option<Progress>>) {
     if progress.changed().await.is_err() {
         // The sender has been dropped, so the task is about to finish.

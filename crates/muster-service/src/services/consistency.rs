@@ -10,10 +10,11 @@ use crate::convert::{self, TimeOfDay};
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 
-/// Indicates that a read may now use this node's state.
+/// Proof that a read may now use this node's state. For a stale read, it also holds the age of that state.
 pub(crate) struct Read(Option<Stale>);
 
-/// The freshness reported with a stale read. It is captured before the state is read, so that it is never overstated.
+/// The applied index and age of the state that serves a stale read. They are captured before the state is read, so that
+/// its freshness is never overstated.
 struct Stale {
     freshness: Freshness,
     applied_at: Timestamp,
@@ -22,7 +23,8 @@ struct Stale {
 }
 
 impl Read {
-    /// Returns the freshness for the response, or `None` for a linearizable read.
+    /// Returns the age and applied index of the state for the response to a stale read, or `None` for a linearizable
+    /// read.
     pub(crate) fn freshness(&self) -> Option<v1::Freshness> {
         let stale = self.0.as_ref()?;
         Some(v1::Freshness {

@@ -20,7 +20,7 @@ use crate::validate;
 const TTL_MIN: Millis = 60_000;
 const TTL_MAX: Millis = 3_650 * 24 * 3_600_000;
 const GRANTS_MAX: usize = 64;
-/// The maximum number of keys examined per acquisition of the state lock.
+/// The maximum number of API keys that `ListKeys` examines per acquisition of the state lock.
 const KEYS_PER_LOCK: usize = 2_000;
 
 impl Api {
@@ -123,7 +123,7 @@ impl Api {
         Ok(v1::RevokeKeyResponse {})
     }
 
-    /// Describes the caller. Every node has the keys, so this call needs no leader.
+    /// Returns the caller's name, tenant and rights. Every node has the API keys, so this call needs no leader.
     #[allow(clippy::unused_async, reason = "all calls are awaited")]
     pub(crate) async fn get_caller(
         &self,
@@ -138,14 +138,14 @@ impl Api {
         })
     }
 
-    /// Returns the tenant of a key whose grants are all in a single tenant.
+    /// Returns the tenant that an API key belongs to, if all of its roles are in that single tenant.
     fn owner_of(&self, grants: &[Grant]) -> Option<Name> {
         let first = grants.first()?.tenant;
         let only = first.filter(|_| grants.iter().all(|grant| grant.tenant == first))?;
         self.raft().read(|core| core.tenant_name(only).cloned())
     }
 
-    /// Validates the grants of a new key, and checks that the caller may issue them.
+    /// Validates the roles requested for a new API key, and checks that the caller may grant them.
     async fn grants(&self, caller: &Caller, given: &[v1::Grant]) -> Result<Arc<[Grant]>, Error> {
         if given.is_empty() {
             return Err(validate::required("grants", "1 to 64 roles, each with its tenant").into());

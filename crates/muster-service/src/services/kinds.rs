@@ -14,10 +14,12 @@ use crate::caller::Caller;
 use crate::errors::Error;
 use crate::{convert, validate};
 
-/// The maximum number of lanes examined per acquisition of the state lock.
+/// The maximum number of lanes (groups of a tenant's jobs with the same routing and limits) examined per acquisition of
+/// the state lock while searching for jobs that no worker accepts.
 const LANES_PER_LOCK: usize = 2_000;
 
-/// How long after its last report a fetching worker is still expected to fetch again.
+/// How long after its last report a worker that polls with `FetchJobs` is still expected to poll again, so that its
+/// jobs are not listed as unroutable.
 const BETWEEN_FETCHES: Millis = 10_000;
 
 impl Api {
@@ -91,8 +93,8 @@ impl Api {
         })
     }
 
-    /// Groups the unroutable jobs of all lanes, holding the state lock only briefly so that applying entries is not
-    /// delayed. The flag is `false` if there were too many groups to count them all.
+    /// Groups the tenant's jobs that no connected worker accepts, holding the state lock only briefly so that applying
+    /// entries is not delayed. The flag is `false` if there were too many groups to count them all.
     async fn unroutable_groups(
         &self,
         tenant: TenantId,

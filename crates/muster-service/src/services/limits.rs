@@ -15,11 +15,11 @@ use crate::validate;
 
 /// The maximum number of limiters or leases examined per acquisition of the state lock.
 const ITEMS_PER_LOCK: usize = 2_000;
-/// The maximum number of lock acquisitions for finding the jobs that hold a limiter. If that is not enough, the list is
-/// incomplete.
+/// The maximum number of state lock acquisitions for finding the running jobs that count against a limit. If that is
+/// not enough, the list is incomplete.
 const HOLDER_SCANS_MAX: usize = 50;
 
-/// Returns the tenant of a rule that applies to exactly one tenant.
+/// Returns the tenant of a limit rule that applies to exactly one tenant.
 fn owner(selector: &LimitSelector) -> Option<Name> {
     let tenants = &selector.tenants;
     (!tenants.is_empty() && !tenants.ends_with('*')).then(|| tenants.clone())
@@ -91,8 +91,8 @@ impl Api {
         })
     }
 
-    /// Sums the usage of each rule's limiters, holding the state lock only briefly so that applying entries is not
-    /// delayed.
+    /// Sums the running and waiting jobs under each limit rule, holding the state lock only briefly so that applying
+    /// entries is not delayed.
     fn limit_uses(&self, tenant: Option<TenantId>) -> BTreeMap<LimitSelector, LimitUse> {
         let mut sums: BTreeMap<LimitSelector, LimitUse> = BTreeMap::new();
         let mut from = 0;
@@ -139,7 +139,7 @@ impl Api {
         Ok(explanation(&view, holders, self.time_of_day()))
     }
 
-    /// Returns the ids of up to `most` running jobs that hold a limiter.
+    /// Returns the ids of up to `most` running jobs that count against the limit with this level and name.
     pub(crate) fn holders(&self, level: LimitLevel, tenant: TenantId, name: &Name, most: usize) -> Vec<String> {
         let mut holders = Vec::new();
         let mut after = None;

@@ -85,7 +85,8 @@ impl Api {
         Ok(v1::DeleteRolloutResponse {})
     }
 
-    /// Applies the action, and returns the updated rollout.
+    /// Applies an action, such as a promotion or rollback, to the build rollout of a queue or kind. Returns the updated
+    /// rollout, or `None` if it was deleted or could not be read back.
     async fn change_rollout(
         &self,
         caller: Caller,
@@ -170,8 +171,8 @@ fn tenant_names(list: &v1::TenantList) -> Result<Vec<Name>, Violation> {
     list.names.iter().map(|name| validate::name("tenants", name)).collect()
 }
 
-/// Converts a rollout to protobuf. With `with_backlog`, also searches the available jobs for problems, which examines
-/// every lane.
+/// Converts a rollout to protobuf. With `with_backlog`, also searches all available jobs for any that the rollout
+/// leaves without a worker, which is more expensive.
 fn rollout_to_proto(core: &Core, row: &RolloutRow, with_backlog: bool) -> v1::Rollout {
     let (key, time) = (
         (row.tenant, row.level, row.name.clone()),

@@ -43,7 +43,7 @@ pub(crate) fn defaults(given: v1::JobDefaults) -> Result<JobDefaults, Violation>
     Ok(defaults)
 }
 
-/// Parses a list of option field names.
+/// Parses the names of job options, such as `max_attempts`, into a set.
 pub(crate) fn option_names(path: &str, names: &[String]) -> Result<OptionSet, Violation> {
     field::count(path, names.len(), OptionSet::ALL.len())?;
     let mut options = OptionSet::NONE;

@@ -9,7 +9,7 @@ use crate::bounds::{LABEL_BYTES_MAX, LABELS_MAX};
 use crate::errors::Reason;
 use crate::errors::Violation;
 
-/// The syntax of names, for error messages.
+/// The description of a valid name, such as a queue or kind name, for error messages.
 const NAME_RULE: &str = "1 to 128 characters from A-Z a-z 0-9 . _ -";
 
 /// The maximum number of characters of a value that an error shows.
@@ -23,7 +23,7 @@ pub fn shown(value: &str) -> String {
     }
 }
 
-/// Validates a user-chosen name.
+/// Validates a user-chosen name, such as that of a queue or kind: 1 to 128 letters, digits, `.`, `_` or `-`.
 pub(crate) fn name(field: &str, value: &str) -> Result<Name, Violation> {
     if is_name(value) {
         Ok(Name::from(value))
@@ -47,7 +47,8 @@ pub(crate) fn optional_id(field: &str, value: &str) -> Result<Option<JobId>, Vio
     (!value.is_empty()).then(|| job_id(field, value)).transpose()
 }
 
-/// Rejects the first of these fields that is set. `allowed` explains why it must be absent.
+/// Rejects the first of these request fields that is set. Each pair is a field name and whether it is set. `allowed`
+/// explains why it must be absent.
 pub(crate) fn absent(fields: &[(&str, bool)], allowed: &str) -> Result<(), Violation> {
     match fields.iter().find(|(_, given)| *given) {
         Some((field, _)) => Err(Violation::new(Reason::FieldsExclusive, *field, "given", allowed)),
@@ -78,7 +79,7 @@ pub(crate) fn optional_address(field: &str, value: &str) -> Result<Name, Violati
     Ok(address.to_string().into())
 }
 
-/// Returns the violation for a missing required field.
+/// Returns the validation error for a missing required field.
 pub(crate) fn required(field: &str, allowed: &str) -> Violation {
     Violation::new(Reason::FieldRequired, field, "empty", allowed)
 }

@@ -11,7 +11,7 @@ use crate::errors::Violation;
 use crate::validate;
 use muster_core::{GroupId, Name, OTHER_GROUP};
 
-/// Builds a filter from the request fields `batch`, `parent` and `origin`.
+/// Builds a job filter from the request fields `batch`, `parent` and `origin`.
 pub(crate) fn filter(batch: &str, parent: &str, origin: i32) -> Result<JobFilter, Violation> {
     let origin = match v1::JobOrigin::try_from(origin) {
         Ok(v1::JobOrigin::Unspecified) => None,
@@ -41,7 +41,7 @@ pub(crate) fn filter(batch: &str, parent: &str, origin: i32) -> Result<JobFilter
     })
 }
 
-/// Parses the name of a dead-job group. An empty name yields 0.
+/// Parses the id of a group of dead jobs, as shown by `muster dead groups`. An empty string yields 0.
 pub(crate) fn group_id(field: &str, name: &str) -> Result<GroupId, Violation> {
     match name {
         "" => return Ok(0),
@@ -57,7 +57,8 @@ pub(crate) fn group_id(field: &str, name: &str) -> Result<GroupId, Violation> {
     })
 }
 
-/// Parses the trailing digits of an id into their value and number of bits. Returns `None` if `digits` is empty.
+/// Parses the trailing hexadecimal digits of a job id, by which jobs can be searched, into their value and number of
+/// bits. Returns `None` if `digits` is empty.
 pub(crate) fn id_suffix(digits: &str) -> Result<Option<(u64, u32)>, Violation> {
     let is_valid = (6..=12).contains(&digits.len()) && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
     match u64::from_str_radix(digits, 16) {

@@ -27,7 +27,8 @@ pub(crate) struct Context {
     pub(crate) large: LargePayloadPolicy,
     /// The timestamp for generated ids.
     pub(crate) now: Timestamp,
-    /// The applied index from before any search of the history.
+    /// The log index that this node had applied before it searched the history for duplicates. It is recorded in each
+    /// validated job as `history_searched`.
     pub(crate) applied: LogIndex,
     /// The caller's name, which is recorded in the jobs.
     pub(crate) enqueued_by: Option<Name>,
@@ -62,7 +63,8 @@ impl Context {
     }
 }
 
-/// Validates one job. Field names in errors are relative to the job.
+/// Validates one job from a request, and converts it to the state machine's `JobSpec`. Field names in errors are
+/// relative to the job.
 pub(crate) fn job_spec(mut job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violation> {
     let on_cancel = job.on_cancel.take();
     let mut spec = plain_spec(job, context)?;
@@ -73,8 +75,8 @@ pub(crate) fn job_spec(mut job: v1::JobSpec, context: &mut Context) -> Result<Jo
     Ok(spec)
 }
 
-/// Validates a template from which the cluster creates jobs later. The result is deterministic, so a retry of the call
-/// yields the same template.
+/// Validates a job template, from which the cluster creates jobs later. The result is deterministic, so a retry of the
+/// call yields the same template.
 pub(crate) fn template(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violation> {
     let given = [
         ("id", !job.id.is_empty()),
@@ -213,7 +215,7 @@ fn event_wait(wait: v1::EventWait) -> Result<EventWait, Violation> {
     })
 }
 
-/// Validates the states in a filter.
+/// Validates and converts the list of job states in a filter.
 pub(crate) fn states(numbers: &[i32]) -> Result<Vec<JobState>, Violation> {
     // A longer list could only contain duplicates.
     field::count("states", numbers.len(), 16)?;
@@ -349,8 +351,8 @@ fn start(run_at: Option<&prost_types::Timestamp>, delay: Option<&prost_types::Du
 
 /// Rejects a job whose deadline passes during its delay, because it would never run.
 ///
-/// The core checks a `run_at`. This node's clock may lag, and clients take a validation error as proof that no earlier
-/// attempt of the call succeeded.
+/// An absolute `run_at` is checked by the state machine instead. This node's clock may lag, and clients take a
+/// validation error as proof that no earlier attempt of the call succeeded.
 fn check_deadline(deadline: Millis, start: Start) -> Result<(), Violation> {
     let Start::After(wait) = start else { return Ok(()) };
     if deadline == 0 || deadline > wait {
@@ -519,7 +521,7 @@ fn metadata(
     Ok(pairs)
 }
 
-/// Adds tags to their metadata entry, where workers and older versions expect them.
+/// Appends a job's tags to `all`, the comma-separated metadata entry in which workers and older versions expect them.
 fn add_tags(all: &mut String, tags: &[String]) -> Result<(), Violation> {
     for tag in tags.iter().map(|tag| tag.trim()) {
         if tag.is_empty() || tag.contains(',') {

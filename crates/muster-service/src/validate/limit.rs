@@ -11,7 +11,7 @@ use crate::errors::Violation;
 
 /// The syntax of limit keys, for error messages.
 const KEY_RULE: &str = "1 to 128 visible ASCII characters other than *";
-/// The syntax of patterns, for error messages.
+/// The syntax of the name patterns in limit rules, for error messages.
 const NAME_PATTERN_RULE: &str = "a name made of A-Z a-z 0-9 . _ -, or a prefix followed by *";
 const KEY_PATTERN_RULE: &str = "a key made of visible ASCII characters, or a prefix followed by *";
 
@@ -51,7 +51,8 @@ fn rule(limit: &v1::Limit, tenant: &Name) -> Result<LimitRule, Violation> {
     Ok(rule)
 }
 
-/// Validates the level and patterns of a rule.
+/// Validates which limiters a limit rule applies to: its level, such as queue or kind, and its tenant and name
+/// patterns.
 pub(crate) fn selector(number: i32, tenants: &str, names: &str, tenant: &Name) -> Result<LimitSelector, Violation> {
     let level = level("level", number)?;
     let whole = |path: &str, value: &str| match value {
@@ -76,7 +77,7 @@ pub(crate) fn selector(number: i32, tenants: &str, names: &str, tenant: &Name) -
     Ok(LimitSelector { level, tenants, names })
 }
 
-/// Validates a limit level.
+/// Validates the level at which a limit applies: cluster, tenant, queue, kind or limit key.
 pub(crate) fn level(path: &str, number: i32) -> Result<LimitLevel, Violation> {
     match v1::LimitLevel::try_from(number) {
         Ok(v1::LimitLevel::Cluster) => Ok(LimitLevel::Cluster),
@@ -93,7 +94,8 @@ pub(crate) fn level(path: &str, number: i32) -> Result<LimitLevel, Violation> {
     }
 }
 
-/// Validates the name of a limiter at the given level.
+/// Validates the name of the queue, kind or limit key that a limit applies to. The name must be empty at the cluster
+/// and tenant levels.
 pub(crate) fn limiter_name(level: LimitLevel, path: &str, name: &str) -> Result<Name, Violation> {
     match level {
         LimitLevel::Cluster | LimitLevel::Tenant if name.is_empty() => Ok(Name::from("")),
@@ -120,7 +122,8 @@ fn is_key(key: &str) -> bool {
     (1..=LIMIT_KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'*')
 }
 
-/// Validates a pattern. A pattern that could never match a valid name is rejected.
+/// Validates a pattern in a limit rule: a name, or a prefix followed by `*`. A pattern that could never match a valid
+/// name is rejected.
 fn pattern(path: &str, given: &str, allowed: &str, is_name: fn(&str) -> bool) -> Result<Name, Violation> {
     let good = match given.strip_suffix('*') {
         Some(start) => start.is_empty() || is_name(start),

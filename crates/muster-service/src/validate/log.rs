@@ -9,8 +9,8 @@ use super::field;
 use crate::bounds::LOG_LINE_BYTES_MAX;
 use crate::errors::Violation;
 
-/// Returns the lines that a note adds to its attempt's log, or `None` if there are none. If the lines exceed the log's
-/// size limit, only the latest are validated and retained.
+/// Validates the log lines that a worker sent for a running attempt. Returns `None` if there are none. If the lines
+/// exceed the log's size limit, only the latest are validated and retained.
 pub(super) fn new_lines(log: v1::JobLog) -> Result<Option<Box<NewLines>>, Violation> {
     let mut bytes = 0;
     let fits = log.lines.iter().rev().take_while(|line| {

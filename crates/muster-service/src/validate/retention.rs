@@ -7,8 +7,8 @@ use muster_proto::v1;
 use crate::errors::Violation;
 use crate::validate;
 
-/// Converts retention rules, which the caller must still check as a whole. `path` is the field prefix of the enclosing
-/// message.
+/// Converts the rules for how long finished jobs are retained. The caller must still check the rules as a whole. `path`
+/// is the field prefix of the enclosing message.
 pub(crate) fn retention_rules(path: &str, retention: &v1::Retention) -> Result<Vec<Keep>, Violation> {
     validate::count(
         &format!("{path}retention.rules"),

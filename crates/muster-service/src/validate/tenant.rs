@@ -63,8 +63,8 @@ pub(crate) fn update_tenant(request: &v1::UpdateTenantRequest) -> Result<TenantC
     Ok(changes)
 }
 
-/// Validates a rate, where a count of 0 removes the limit. The other fields are still validated, and a burst without a
-/// count is rejected as a likely mistake.
+/// Validates a tenant's new enqueue rate quota, where a count of 0 removes the quota. The other fields are still
+/// validated, and a burst without a count is rejected as a likely mistake.
 fn rate_or_none(rate: &v1::RateLimit) -> Result<Option<RateLimit>, Violation> {
     let none = rate.count == 0 && rate.burst == 0;
     let shown = v1::RateLimit {
@@ -90,8 +90,8 @@ fn tenant_name(path: &str, value: &str) -> Result<Name, Violation> {
     Ok(name)
 }
 
-/// Returns the waiting time that equals one priority level, given the priority order and its aging interval. `path` is
-/// the field prefix of the enclosing message.
+/// Converts a tenant's priority order and aging interval to one value: how long a job must wait to gain one priority
+/// level. `path` is the field prefix of the enclosing message.
 fn aging(path: &str, order: i32, aging: Option<&prost_types::Duration>) -> Result<Millis, Violation> {
     let default = TenantSettings::default().aging;
     let without = match v1::PriorityOrder::try_from(order) {

@@ -40,7 +40,8 @@ pub(super) fn unique(unique: Option<v1::Unique>) -> Result<Option<Unique>, Viola
     }))
 }
 
-/// Rejects a maximum wait that is shorter than the job's delay. The core checks a `run_at`, because this node's clock may lag.
+/// Rejects a unique key's `max_wait` that is shorter than the job's delay. An absolute `run_at` is checked by the state
+/// machine instead, because this node's clock may lag.
 pub(super) fn check_max_wait(unique: Option<&Unique>, start: Start) -> Result<(), Violation> {
     let Start::After(wait) = start else { return Ok(()) };
     match unique.map(|unique| unique.max_wait) {

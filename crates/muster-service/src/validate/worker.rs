@@ -20,7 +20,8 @@ use crate::bounds::{
 use crate::errors::Reason;
 use crate::errors::Violation;
 
-/// Validates the first frame of a worker's stream. `tenant` is the tenant of the call.
+/// Validates the hello, the first frame of a worker's stream, which declares the jobs that the worker accepts. `tenant`
+/// is the tenant of the call.
 pub(crate) fn hello(hello: v1::WorkerHello, tenant: &Name) -> Result<SessionHello, Violation> {
     let name = if hello.name.is_empty() { "worker" } else { &hello.name };
     Ok(SessionHello {
@@ -51,7 +52,8 @@ pub(crate) fn hello(hello: v1::WorkerHello, tenant: &Name) -> Result<SessionHell
     })
 }
 
-/// Validates the request of a polling worker, and converts it to the equivalent hello.
+/// Validates the request of a polling worker, and converts it to the session parameters that a streaming worker sends
+/// in its first frame.
 pub(crate) fn fetch(request: v1::FetchJobsRequest, tenant: &Name) -> Result<SessionHello, Violation> {
     // Require kinds, so that an empty request does not lease an arbitrary job.
     if request.kinds.is_empty() {
@@ -162,8 +164,8 @@ fn kinds(given: &[v1::WorkerKind]) -> Result<Vec<KindVersions>, Violation> {
     Ok(kinds)
 }
 
-/// Validates a frame that follows the hello. A frame is never rejected as a whole, because that would end the stream
-/// and interrupt all of the worker's jobs.
+/// Validates a frame of reports and heartbeats from a worker's stream. A frame is never rejected as a whole, because
+/// that would end the stream and interrupt all of the worker's jobs.
 pub(crate) fn frame(frame: v1::WorkerFrame) -> SessionInput {
     let mut notes = Vec::with_capacity(frame.notes.len());
     let mut reports: Vec<AttemptReport> = frame.reports.into_iter().map(report).collect();
@@ -187,7 +189,8 @@ pub(crate) fn frame(frame: v1::WorkerFrame) -> SessionInput {
     }
 }
 
-/// Converts a report from a stream. An invalid report becomes a failed attempt, with the violation as its error.
+/// Converts the report of an attempt's outcome from a worker's stream. An invalid report becomes a failed attempt, with
+/// the validation error as its error.
 fn report(report: v1::AttemptReport) -> AttemptReport {
     use v1::attempt_report::Outcome;
     // Do not retry after an invalid success report. The next attempt would repeat the work, and its result would be
@@ -201,7 +204,7 @@ fn report(report: v1::AttemptReport) -> AttemptReport {
     }
 }
 
-/// Validates the report of a unary call. Unlike a report on a stream, it can be rejected.
+/// Validates the attempt report in a `ReportAttempt` call. Unlike a report on a stream, it can be rejected.
 pub(crate) fn unary_report(report: Option<v1::AttemptReport>) -> Result<AttemptReport, Violation> {
     let report = report.unwrap_or_default();
     if report.fence == 0 {
@@ -229,7 +232,7 @@ fn invalid(violation: &Violation, retryable: bool) -> AttemptOutcome {
     }
 }
 
-/// Validates a note from a running attempt.
+/// Validates a running attempt's heartbeat, with its progress, checkpoint and log lines.
 pub(crate) fn note(note: v1::JobNote) -> Result<Note, Violation> {
     if note.fence == 0 {
         return Err(field::required(
@@ -293,7 +296,8 @@ fn outcome(outcome: Option<v1::attempt_report::Outcome>) -> Result<AttemptOutcom
     })
 }
 
-/// Converts a failure. An invalid `retry_after` is ignored, so that the handler's own error is preserved.
+/// Converts a worker's report of a failed attempt. An invalid `retry_after` is ignored, so that the handler's own error
+/// is preserved.
 fn failed_outcome(failed: v1::Failed) -> AttemptOutcome {
     let mut error = failed.error.unwrap_or_default();
     let retry_after = field::span("failed.retry_after", failed.retry_after.as_ref(), 0, SPAN_MAX, 0);

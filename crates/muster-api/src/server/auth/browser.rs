@@ -18,12 +18,12 @@ use tonic::codegen::http::{Request, header};
 use crate::server::json::JsonLayer;
 use crate::server::status::to_status;
 
-/// The maximum size of a request. Refresh tokens of large providers take a few KiB.
+/// The maximum body size of a login request. Refresh tokens of large identity providers take a few KiB.
 const BYTES_MAX: usize = 16 << 10;
-/// The timeout for receiving a request.
+/// The timeout for receiving the body of a login request.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum number of login steps in flight. Any caller can request a step, so this protects the provider from a
-/// flood.
+/// The maximum number of concurrent login and logout requests to the identity provider. The endpoint is
+/// unauthenticated, so this protects the provider from a flood.
 const STEPS_MAX: usize = 16;
 
 #[derive(Deserialize)]

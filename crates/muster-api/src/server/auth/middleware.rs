@@ -42,8 +42,8 @@ impl AuthMiddleware {
         }
     }
 
-    /// Returns the object and parameters of a denied call, or `None` if its request is a stream, too large, too slow or
-    /// malformed.
+    /// Reads a denied call's request and returns its target object and parameters for the audit log. Returns `None` if
+    /// the request is a stream, too large, too slow or malformed.
     async fn describe(&self, request: Request<Body>, is_grpc: bool) -> Option<(String, String)> {
         let (parts, body) = request.into_parts();
         let kind = self.json.request_of(parts.uri.path())?;

@@ -1,4 +1,4 @@
-//! The table of calls, derived from the protobuf descriptors.
+//! The table of RPCs that are available as JSON over HTTP, derived from the protobuf descriptors.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::OnceLock;
@@ -14,15 +14,16 @@ use super::payload::{self, Direction};
 
 /// The protobuf package of the public services.
 const PACKAGE: &str = "muster.v1";
-/// The maximum length of a request that is parsed again in its original form after an error, so that the reported line
-/// and column are correct.
+/// The maximum length of an invalid JSON request that is parsed a second time exactly as it was sent, so that the error
+/// has the correct line and column.
 const EXACT_MAX: usize = 64 << 10;
 
-/// All calls, by path.
+/// The RPCs that are available as JSON over HTTP, by URL path, and the descriptors of their messages.
 pub(super) struct Calls {
     pub(super) pool: DescriptorPool,
     by_path: HashMap<String, Call>,
-    /// The messages that contain, directly or in a nested message, a bytes field with an inline JSON form.
+    /// The names of the message types that contain, directly or in a nested message, a bytes field that can be written
+    /// as inline JSON instead of base64.
     pub(super) holders: HashSet<String>,
     pub(super) openapi: OnceLock<String>,
 }
@@ -36,7 +37,7 @@ pub(super) struct Call {
     pub(super) streams: bool,
     /// Whether the call is read-only, and therefore accepts GET.
     pub(super) reads: bool,
-    /// The right that the caller needs.
+    /// The permission that a caller needs for this RPC.
     pub(super) right: Right,
 }
 
@@ -45,7 +46,7 @@ impl Calls {
         Self::decode(muster_proto::BARE_DESCRIPTORS)
     }
 
-    /// Builds the table including the comments of the `.proto` files, which only the OpenAPI description needs.
+    /// Builds the table of RPCs including the comments of the `.proto` files, which only the OpenAPI description needs.
     pub(super) fn with_comments() -> Result<Self, DescriptorError> {
         Self::decode(muster_proto::DESCRIPTORS)
     }

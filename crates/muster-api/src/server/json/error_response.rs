@@ -1,4 +1,5 @@
-//! Error responses in the Connect format, with the reason, field and limit as readable details.
+//! JSON error responses in the format of the Connect protocol, with the error's reason, field and limit as readable
+//! details.
 
 use axum::body::Body;
 use base64::Engine;

@@ -9,7 +9,7 @@ use serde::de::IgnoredAny;
 
 use super::calls::Calls;
 
-/// The first byte of the input selects one of these request types.
+/// The request types that are fuzzed. The first byte of the fuzzer's input selects one.
 const REQUESTS: [&str; 7] = [
     "EnqueueRequest",
     "EnqueueManyRequest",

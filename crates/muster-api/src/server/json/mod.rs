@@ -37,7 +37,7 @@ use crate::server::status::to_status;
 /// The path of the OpenAPI description.
 const OPENAPI: &str = "/openapi.json";
 
-/// A layer that adds the JSON gateway in front of the gRPC services. Cheap to clone.
+/// A middleware layer that translates JSON requests to gRPC calls, and their responses back to JSON. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct JsonLayer(Arc<JsonGateway>);
 
@@ -49,12 +49,13 @@ struct JsonGateway {
     receive_timeout: Duration,
     /// Whether browsers are restricted to read-only calls.
     read_only: bool,
-    /// Skips the check of the `Host` header.
+    /// Whether to accept unauthenticated requests with any `Host` header, which disables the protection against DNS
+    /// rebinding.
     any_host: bool,
 }
 
 impl JsonLayer {
-    /// Creates the layer.
+    /// Creates the layer that translates JSON requests to gRPC.
     ///
     /// # Errors
     /// Fails if the descriptors built into the binary cannot be decoded, which a test rules out.
@@ -77,7 +78,7 @@ impl JsonLayer {
         Some(self.0.calls.get(path)?.input.clone())
     }
 
-    /// The descriptors of all messages and services.
+    /// Returns the protobuf descriptors of all messages and services of the API.
     pub(crate) fn descriptors(&self) -> &DescriptorPool {
         &self.0.calls.pool
     }

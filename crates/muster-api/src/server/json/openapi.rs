@@ -28,7 +28,7 @@ impl Calls {
     }
 }
 
-/// Builds the OpenAPI document.
+/// Builds the OpenAPI document that describes every RPC that is available as JSON.
 pub(super) fn document(calls: &Calls) -> Value {
     let mut schemas = Schemas::default();
     let mut paths = Map::new();
@@ -101,7 +101,7 @@ fn error() -> Value {
     })
 }
 
-/// The schemas generated for messages and enums, and the messages whose schemas are still pending.
+/// The OpenAPI schemas generated so far for protobuf messages and enums, and the messages that still need a schema.
 #[derive(Default)]
 struct Schemas {
     made: BTreeMap<String, Value>,

@@ -1,4 +1,4 @@
-//! Parses a JSON message, with errors that name the offending field.
+//! Parses JSON into a protobuf message, with errors that name the invalid field.
 
 use muster_service::{Error, Reason, Violation, shown};
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor};
@@ -18,7 +18,8 @@ pub(super) fn parse(kind: &MessageDescriptor, text: &str) -> Result<DynamicMessa
     })
 }
 
-/// Returns a violation that describes the expected format, if the field at `path` is an enum, duration or timestamp.
+/// Returns a validation error that describes the expected format, if the invalid field at `path` is an enum, duration
+/// or timestamp.
 fn violation(message: &MessageDescriptor, text: &str, path: &Path) -> Option<Violation> {
     let whole: Value = serde_json::from_str(text).ok()?;
     let (mut kind, mut value) = (Kind::Message(message.clone()), &whole);

@@ -1,4 +1,5 @@
-//! Represents payloads and results as inline JSON.
+//! Converts job payloads, results and checkpoints between base64 and inline JSON in the requests and responses of the
+//! JSON API.
 //!
 //! The text is copied verbatim, so numbers keep their precision and large payloads are never parsed into a tree.
 
@@ -13,7 +14,8 @@ use prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-/// Maximum length of a request without its payloads. Parsing a field takes about 60 times its length in memory.
+/// The maximum length of a JSON request, excluding its job payloads. Parsing a field takes about 60 times its length in
+/// memory.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 /// Maximum nesting of messages that contain payloads. The API needs seven levels, and each level scans its text again.
 const DEPTH_MAX: usize = 12;
@@ -27,7 +29,7 @@ const INLINE_DEPTH_MAX: usize = 48;
 struct JsonBytesField {
     message: &'static str,
     bytes: &'static str,
-    /// The name of the field that holds the inline form.
+    /// The name of the sibling field that holds the same content as inline JSON instead of base64.
     json: &'static str,
 }
 
@@ -71,8 +73,8 @@ pub(super) enum Direction {
     Out,
 }
 
-/// Returns the names of the messages that contain an inline JSON field, directly or in a nested message. Maps are not
-/// searched, because they contain none.
+/// Returns the names of the message types that contain, directly or in a nested message, a bytes field that can be
+/// written as inline JSON. Maps are not searched, because they contain no such field.
 pub(super) fn holders(pool: &DescriptorPool) -> HashSet<String> {
     let mut found: HashSet<String> = INLINE_FIELDS.iter().map(|inline| inline.message.to_owned()).collect();
     loop {
@@ -92,8 +94,8 @@ pub(super) fn holders(pool: &DescriptorPool) -> HashSet<String> {
     }
 }
 
-/// Rewrites a JSON message, converting its payloads in the given direction. Values that do not match the schema are
-/// copied unchanged, so that the parser rejects them.
+/// Rewrites a JSON message, converting its payloads from inline JSON to base64 or back. Values that do not match the
+/// schema are copied unchanged, so that the parser rejects them.
 pub(super) fn walk(
     holders: &HashSet<String>,
     direction: Direction,
@@ -115,9 +117,10 @@ pub(super) fn walk(
 struct Walk<'a> {
     holders: &'a HashSet<String>,
     direction: Direction,
-    /// The output so far.
+    /// The rewritten JSON text produced so far.
     text: String,
-    /// The number of bytes in the output that belong to payloads.
+    /// The number of bytes of the rewritten JSON that belong to payloads, which do not count towards the limit on a
+    /// request's length.
     payload_bytes: usize,
     /// The number of messages that enclose the current value.
     depth: usize,
@@ -133,7 +136,8 @@ impl Walk<'_> {
         self.text.push_str(text);
     }
 
-    /// Rejects a request if adding `more` bytes to the output would make it too long.
+    /// Rejects a request if `more` additional bytes would make its rewritten JSON, excluding payloads, exceed the
+    /// length limit.
     fn check_length(&self, more: usize) -> Result<(), Error> {
         let length = (self.text.len() + more).saturating_sub(self.payload_bytes);
         if self.direction == Direction::In && length > REQUEST_BYTES_MAX {
@@ -142,7 +146,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Copies a value to the output unchanged.
+    /// Copies a JSON value to the rewritten message unchanged.
     fn copy(&mut self, value: &RawValue) -> Result<(), Error> {
         self.check_length(value.get().len())?;
         self.push(value.get());
@@ -228,7 +232,8 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Writes a payload field in its converted form, if it has one. Returns whether the field was written.
+    /// Writes a payload field as base64 in a request, or as inline JSON in a response. Returns `false` if the field is
+    /// not converted, in which case the caller must copy it.
     fn convert_payload_field(
         &mut self,
         kind: &MessageDescriptor,
@@ -287,7 +292,7 @@ impl Walk<'_> {
     }
 }
 
-/// Returns a base64 payload as JSON on one line, if it is JSON that any client can parse.
+/// Decodes a base64 payload and returns it on one line, if it is JSON that any client can parse.
 fn json(bytes: &RawValue) -> Option<String> {
     let data: &str = serde_json::from_str(bytes.get()).ok()?;
     let text = String::from_utf8(BASE64_STANDARD.decode(data).ok()?).ok()?;
@@ -298,8 +303,9 @@ fn json(bytes: &RawValue) -> Option<String> {
     Some(text.replace(['\n', '\r'], " "))
 }
 
-/// Accepts a JSON value that is nested at most this deep. `serde_json` itself rejects unpaired surrogates and numbers beyond the
-/// range of a double, on which other parsers fail too. One such payload would make a whole response unreadable.
+/// A `serde` visitor that checks that common parsers can read a JSON payload. The number is the maximum nesting depth.
+/// `serde_json` itself rejects unpaired surrogates and numbers beyond the range of a double, on which other parsers
+/// fail too. One such payload would make a whole response unreadable.
 #[derive(Clone, Copy)]
 struct Portable(usize);
 

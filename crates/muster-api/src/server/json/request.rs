@@ -23,7 +23,7 @@ pub(super) const HEADER: usize = 5;
 /// The header that carries the caller's timeout.
 const TIMEOUT: &str = "connect-timeout-ms";
 
-/// The format of the response.
+/// The format in which the JSON API sends the response or the stream of responses of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ResponseFormat {
     /// A single JSON object, for a unary call.
@@ -111,7 +111,8 @@ impl super::JsonLayer {
 }
 
 impl JsonGateway {
-    /// Receives a request. Returns its head, its JSON text and the permit that accounts for its memory.
+    /// Reads a JSON request from the HTTP body or, for a GET, from the query string. Returns the request's head, its
+    /// JSON text and the permit that accounts for its memory.
     pub(super) async fn receive(
         &self,
         call: &Call,
@@ -189,7 +190,7 @@ fn query(kind: &MessageDescriptor, query: &str) -> Result<String, Error> {
     Ok(Value::Object(fields).to_string())
 }
 
-/// Builds the equivalent gRPC request.
+/// Builds a gRPC request from the head of a JSON request and its message in protobuf encoding.
 pub(super) fn grpc(mut parts: Parts, message: &[u8]) -> Result<Request<Body>, Error> {
     let length = u32::try_from(message.len()).map_err(|_| too_large(message.len(), MESSAGE_BYTES_MAX))?;
     let mut frame = BytesMut::with_capacity(HEADER + message.len());

@@ -1,4 +1,4 @@
-//! Writes the responses of a server-streaming call as they arrive.
+//! Converts the responses of a server-streaming call to JSON, and sends each to the HTTP client as it arrives.
 
 use std::sync::Arc;
 use std::time::Duration;

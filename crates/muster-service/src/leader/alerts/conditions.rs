@@ -1,4 +1,4 @@
-//! Decides for which subjects a rule's condition holds, and describes each problem.
+//! Decides for which subjects (queues, kinds or schedules) an alert rule's condition holds, and describes each problem.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use muster_core::{
     ScheduleView, StatsRow, TickOutcome, Timestamp, instant_text,
 };
 
-/// The available jobs of one queue and kind.
+/// The number and the longest wait of the available jobs of one queue and kind, for evaluating alert rules.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Waiting {
     available: u64,
@@ -38,7 +38,7 @@ impl Waiting {
     }
 }
 
-/// The state against which one tenant's rules are evaluated.
+/// The statistics, waiting jobs and schedules against which one tenant's alert rules are evaluated.
 #[derive(Default)]
 pub(super) struct Observations {
     /// The current wall-clock time.
@@ -46,9 +46,10 @@ pub(super) struct Observations {
     pub(super) minutes: Vec<StatsRow>,
     /// The available jobs, by queue and kind.
     pub(super) waiting: BTreeMap<(Name, Name), Waiting>,
-    /// The schedules that have a failed run or a missed tick.
+    /// The schedules whose latest run failed, or that recently missed a scheduled time.
     pub(super) schedules: Vec<ScheduleView>,
-    /// The queues and kinds of notification jobs. Rules ignore them, so that a failing notification cannot cause another one.
+    /// The queues and kinds of the jobs that deliver alert notifications. Alert rules ignore them, so that a failing
+    /// notification cannot cause another one.
     pub(super) notifications: BTreeSet<(Name, Name)>,
 }
 
@@ -56,7 +57,8 @@ fn readable(time: Millis) -> String {
     muster_text::duration::show(Duration::from_secs(time / 1_000))
 }
 
-/// Describes the jobs of a subject, as a suffix for a phrase such as "3 jobs".
+/// Describes the jobs that an alert covers, as a suffix such as " of kind mail in queue default" for a phrase such as
+/// "3 jobs".
 fn scope(rule: &AlertRule, subject: &str) -> String {
     let name = |grouping, selected: &str| {
         if rule.grouping == grouping {
@@ -75,7 +77,8 @@ fn scope(rule: &AlertRule, subject: &str) -> String {
     part("of kind", name(AlertGrouping::Kind, &rule.kind)) + &part("in queue", name(AlertGrouping::Queue, &rule.queue))
 }
 
-/// Describes the problem of a schedule, if it has one. Missed ticks count only since the wall-clock time `from`.
+/// Describes a schedule's failed run or missed scheduled time for an alert, if it has one. Missed times count only
+/// since the wall-clock time `from`.
 pub(super) fn schedule_problem(schedule: &ScheduleView, from: Timestamp) -> Option<String> {
     let name = &schedule.row.name;
     let mut recent = schedule
@@ -115,7 +118,8 @@ pub(super) fn schedule_problem(schedule: &ScheduleView, from: Timestamp) -> Opti
 }
 
 impl Observations {
-    /// Returns the subject under which a rule counts a queue and kind, or `None` if the rule ignores them.
+    /// Returns the alert subject under which a rule counts the jobs of this queue and kind: the queue, the kind, or an
+    /// empty name for the total. Returns `None` if the rule ignores these jobs.
     fn subject(&self, rule: &AlertRule, queue: &Name, kind: &Name) -> Option<Name> {
         let selects = |selected: &Name, name: &Name| selected.is_empty() || selected == name;
         let is_selected = selects(&rule.queue, queue) && selects(&rule.kind, kind);
@@ -126,7 +130,8 @@ impl Observations {
         })
     }
 
-    /// Returns the subjects for which the rule's condition holds, each with a description of the problem.
+    /// Returns the queues, kinds or schedules for which the alert rule's condition holds, each with a description of
+    /// the problem.
     pub(super) fn problems(&self, row: &AlertRow) -> BTreeMap<Name, String> {
         let rule = &row.rule;
         let from = self.now.saturating_sub(rule.window);

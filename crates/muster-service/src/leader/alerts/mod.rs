@@ -18,14 +18,14 @@ use crate::api::Api;
 use crate::errors::Error;
 use crate::services::alerts::notify::{EVENTS, Notice, Status, route};
 
-/// The pause between two evaluations.
+/// The minimum pause between two evaluations of the alert rules.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// The deadline for counting waiting jobs, and for evaluating one tenant.
+/// The timeout for counting the waiting jobs of all tenants, and for evaluating one tenant's alert rules.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of schedules examined per acquisition of the state lock.
 const SCHEDULES_PER_LOCK: usize = 200;
 
-/// Evaluates all rules.
+/// The leader's periodic task that evaluates the alert rules of all tenants.
 #[derive(Default)]
 pub(super) struct AlertEvaluation;
 
@@ -42,7 +42,7 @@ impl LeaderTask for AlertEvaluation {
     }
 }
 
-/// Returns the first tenant after `tenant` that has rules.
+/// Returns the first tenant after `tenant` that has alert rules.
 fn next_with_rules(core: &Core, tenant: TenantId) -> Option<TenantId> {
     let mut later = core.alert_rules_after(Some((TenantId(tenant.0 + 1), Name::default())));
     later.next().map(|row| row.tenant)
@@ -160,7 +160,8 @@ impl Api {
         }
     }
 
-    /// Returns the differences between a rule's firing alerts and its current problems.
+    /// Compares a rule's firing alerts with its current problems, and returns the alerts that must fire or resolve,
+    /// with their notifications.
     fn changes(
         &self,
         tenant: &Name,

@@ -1,7 +1,7 @@
 //! Runs bulk redrives on the leader, including retries of a dead-job group, a filter or a batch, and replays.
 //!
-//! A redrive proceeds in parts of limited size. Its position is replicated, so that the next leader continues from
-//! there.
+//! A redrive proceeds in parts, each of which reads a limited number of finished jobs and enqueues new jobs for them.
+//! Its position is replicated, so that the next leader continues from there.
 
 mod order;
 
@@ -26,25 +26,25 @@ use crate::services::dead::merge::merged;
 /// The interval at which active redrives are polled, and the delay after an error.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const ERROR_DELAY: Duration = Duration::from_secs(2);
-/// The timeout for one part.
+/// The timeout for one part of a bulk redrive, which reads a limited number of finished jobs and enqueues them again.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The maximum number of jobs in one part, and the maximum total size of their payloads.
+/// The maximum number of jobs that a bulk redrive enqueues in one part, and the maximum total size of their payloads.
 const JOBS_MAX: u32 = 500;
 const BYTES_MAX: usize = 4 << 20;
-/// The maximum number of large payloads copied in one part.
+/// The maximum number of large payloads that one part of a bulk redrive copies in the object store.
 const COPIES_MAX: usize = 16;
-/// The maximum number of jobs with the same ordering key in one part. Each is proposed only after the previous one was
-/// accepted.
+/// The maximum number of jobs with the same ordering key in one part of a bulk redrive. Each is proposed only after the
+/// previous one was accepted.
 const ROUNDS_MAX: usize = 16;
-/// The maximum length of a stored reason, in bytes.
+/// The maximum length in bytes of the stored reason why a bulk redrive is blocked or has skipped a job.
 const REASON_MAX: usize = 300;
 
-/// The outcome of one part of a redrive.
+/// Whether a bulk redrive can continue immediately after it has processed one group of jobs.
 #[derive(PartialEq, Eq)]
 enum PartOutcome {
-    /// The part is complete, and the next one can start immediately.
+    /// This group of jobs has been processed, and the bulk redrive can continue with the next one immediately.
     Done,
-    /// The redrive cannot make progress now.
+    /// The bulk redrive cannot make progress now, for example because of its rate limit or the tenant's quota.
     Waits,
 }
 
@@ -52,12 +52,12 @@ enum PartOutcome {
 /// repeatedly, and reuses these copies.
 type Copies = HashMap<JobId, Blob>;
 
-/// Advances all running redrives.
+/// The leader's periodic task that advances all running bulk redrives.
 #[derive(Default)]
 pub(super) struct Redrives {
     copies: Copies,
     sortings: HashMap<RedriveId, Sorting>,
-    /// The pause that the previous run requested.
+    /// The delay until the next run of this task, as determined by the previous run.
     pause: Option<Duration>,
 }
 
@@ -78,8 +78,8 @@ impl LeaderTask for Redrives {
 }
 
 impl Api {
-    /// Runs one part of each redrive, so that no redrive waits for another to finish. Returns the delay until the next
-    /// round.
+    /// Processes a limited number of jobs of each running bulk redrive, so that no redrive waits for another to finish.
+    /// Returns the delay until the next round.
     async fn redrive_parts(&self, copies: &mut Copies, sortings: &mut HashMap<RedriveId, Sorting>) -> Duration {
         let (mut pause, now) = (POLL_INTERVAL, self.raft().clock());
         copies.retain(|_, blob| now < blob.stored_at + BLOB_WAIT_MAX / 2);
@@ -121,8 +121,8 @@ impl Api {
         if most == 0 {
             return Ok(PartOutcome::Waits);
         }
-        // Read the applied index before searching the history. The core itself checks the jobs that finish after that
-        // index.
+        // Read the applied index before searching the history. The state machine itself checks the jobs that finish
+        // after that index.
         let searched = self.raft().read(|core| core.meta().applied);
         let (store, redrive, mut taken) = (self.history().clone(), row.clone(), std::mem::take(sorting));
         let read = blocking(move || {
@@ -163,7 +163,8 @@ impl Api {
         self.advance(row, to, &tried, deadline).await
     }
 
-    /// Builds the new jobs for as much of a page as fits into one part. Also returns the position after that part.
+    /// Builds the new jobs for as many of the finished jobs in `page` as fit into one part of a bulk redrive. Also
+    /// returns the redrive's position after those jobs.
     async fn prepare_part(
         &self,
         row: &RedriveRow,
@@ -220,7 +221,8 @@ impl Api {
         Ok((visits, page.next))
     }
 
-    /// Like [`Self::copy_payload`], but reuses the copy from an earlier try.
+    /// Gives a redriven job its own copy of a large payload, like [`Self::copy_payload`], but reuses the copy from an
+    /// earlier try.
     async fn copy_once(&self, spec: &mut JobSpec, copies: &mut Copies, deadline: Instant) -> Result<bool, Error> {
         if let Some(copy) = spec.blob().and(copies.get(&spec.id)) {
             spec.set_blob(Some(copy.clone()));
@@ -231,8 +233,8 @@ impl Api {
         Ok(is_there)
     }
 
-    /// Proposes the jobs round by round, and stops after a round in which a job has to wait. No job can then overtake an earlier job of its
-    /// ordering key.
+    /// Proposes the new jobs of one part of a bulk redrive in rounds with at most one job per ordering key, and stops
+    /// after a round in which a job has to wait. No job can then overtake an earlier job of its ordering key.
     async fn propose_part(&self, by: RedriveId, visits: &mut [Visit], deadline: Instant) -> Result<PartResult, Error> {
         let mut tried = PartResult::default();
         for round in 0..ROUNDS_MAX {
@@ -304,13 +306,14 @@ impl Api {
     }
 }
 
-/// One job of a part.
+/// A finished job that a bulk redrive is processing, with its position and the new job that replaces it.
 struct Visit {
     position: Seen,
     job: JobId,
-    /// The number of earlier jobs in the part that have the same ordering key.
+    /// The round in which the new job is proposed: the number of earlier jobs in this part of the redrive that have the
+    /// same ordering key.
     round: usize,
-    /// The new job, until it is accepted or skipped.
+    /// The new job that redrives this one, until it is accepted or skipped.
     spec: Option<JobSpec>,
     skipped: Option<Error>,
 }
@@ -322,7 +325,8 @@ impl Visit {
     }
 }
 
-/// The result of a part.
+/// The result of proposing one group of a bulk redrive's jobs: how many were tried, which were skipped, and why the
+/// rest must wait.
 #[derive(Default)]
 struct PartResult {
     /// The number of jobs that count towards the redrive's rate limit.

@@ -12,38 +12,42 @@ use muster_store::{HistoryCursor, StateStore};
 
 use crate::services::jobs::list::HISTORY_BUDGET;
 
-/// The maximum number of jobs that are sorted at a time. A larger redrive scans the history again for the next jobs.
+/// The maximum number of jobs with an ordering key that a bulk redrive sorts in memory at a time. A larger redrive
+/// scans the history again for the next jobs.
 const SORTED_MAX: usize = 50_000;
-/// The minimum number of jobs per read, so that a pass skips the jobs of the other pass quickly.
+/// The minimum number of finished jobs that a bulk redrive reads at once. It makes separate passes for jobs with and
+/// without an ordering key, and each pass must skip the other's jobs quickly.
 const READ_MIN: usize = 100;
 
-/// The start of the second pass.
+/// The position at which a bulk redrive starts its second pass, over the jobs that have an ordering key.
 const ORDERED: Seen = Seen {
     ended_index: 0,
     sequence: 0,
 };
 
-/// The next jobs of a redrive.
+/// The next finished jobs that a bulk redrive must process.
 pub(super) struct Page {
-    /// Each job with its position.
+    /// Each finished job, with the position that the redrive has reached once the job is processed.
     pub(super) jobs: Vec<(Seen, Arc<JobRow>)>,
-    /// The position after these jobs; `None` if they are the last ones.
+    /// The bulk redrive's position after these jobs; `None` if they are the last ones.
     pub(super) next: Option<Seen>,
 }
 
-/// The leader's progress in sorting the jobs of one redrive's second pass.
+/// The leader's progress in sorting a bulk redrive's jobs that have an ordering key into their original enqueue order.
 #[derive(Default)]
 pub(super) struct Sorting {
-    /// The earliest jobs found so far, by their original sequence.
+    /// The ids of the earliest enqueued jobs found so far, by their original sequence number.
     jobs: BTreeMap<u64, JobId>,
-    /// Whether later jobs were dropped to stay within [`SORTED_MAX`].
+    /// Whether jobs that were enqueued later were dropped to stay within [`SORTED_MAX`], so that another scan is
+    /// needed.
     truncated: bool,
     cursor: Option<HistoryCursor>,
     scanned: bool,
 }
 
 impl Sorting {
-    /// Reads up to `most` jobs after the redrive's position. Returns `None` if it only made progress in sorting. Blocks on the disk.
+    /// Reads up to `most` finished jobs after the bulk redrive's position. Returns `None` if it only advanced the scan
+    /// that sorts the jobs with an ordering key. Blocks on the disk.
     pub(super) fn page(
         &mut self,
         store: &StateStore,
@@ -93,7 +97,7 @@ impl Sorting {
     }
 }
 
-/// Reads a page of the first pass.
+/// Reads the next jobs without an ordering key, which a bulk redrive processes first, newest first.
 fn unordered(store: &StateStore, row: &RedriveRow, most: usize) -> muster_store::Result<Page> {
     let from = HistoryCursor {
         ended_index: row.seen.ended_index,

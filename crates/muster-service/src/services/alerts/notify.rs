@@ -15,14 +15,16 @@ use crate::convert;
 use crate::errors::Violation;
 use crate::validate::{self, Context};
 
-/// The queue of webhook notifications, and the default queue of other notifications.
+/// The queue of the jobs that deliver alert notifications to webhooks, and the default queue of other alert
+/// notifications.
 pub const ALERTS_QUEUE: &str = "alerts";
-/// The worker label that a webhook's jobs require. Its value is the webhook's name, which is also the kind of its jobs.
+/// The worker label that the jobs for an alert webhook require, so that only that webhook's worker runs them. Its value
+/// is the webhook's name, which is also the kind of its jobs.
 pub const WEBHOOK_LABEL: &str = "muster.webhook";
-/// The names of the events that alerts publish.
+/// The names of the events that an alert publishes when it fires and when it resolves.
 pub(crate) const EVENTS: [&str; 2] = ["muster.alert.firing", "muster.alert.resolved"];
 
-/// A notification that has not been delivered after this time expires.
+/// An alert notification that has not been delivered after this many milliseconds expires.
 const DELIVERY_MAX: Millis = 24 * 3_600_000;
 const PAYLOAD_BYTES_MAX: u32 = 64 << 10;
 
@@ -44,7 +46,7 @@ pub struct Webhook {
     pub name: Name,
     /// The format of the request body.
     pub format: WebhookFormat,
-    /// The tenants that may use it; empty means all.
+    /// The tenants whose alert rules may use the webhook; empty means all.
     pub tenants: Vec<Name>,
 }
 
@@ -61,9 +63,10 @@ pub(crate) enum Status {
     Test,
 }
 
-/// A change of an alert, as its recipients see it. Its timestamps are wall-clock times.
+/// The content of a notification that an alert has fired or resolved, or of a test notification. Its timestamps are
+/// wall-clock times.
 pub(crate) struct Notice<'a> {
-    /// A unique id for this change.
+    /// A unique id for this notification, from which the ids of its jobs and its event are derived.
     pub(crate) id: u128,
     pub(crate) status: Status,
     pub(crate) tenant: &'a Name,
@@ -139,7 +142,8 @@ impl Notice<'_> {
         json!({ "text": text, "mrkdwn": false, "unfurl_links": false })
     }
 
-    /// Validates a job of `tenant` that carries `body`. `position` distinguishes it from the other jobs of this notice.
+    /// Builds and validates a notification job of `tenant` with `body` as its payload. `position` distinguishes its id
+    /// from those of the other jobs for the same notification.
     fn spec(
         &self,
         tenant: &Name,
@@ -189,7 +193,8 @@ impl Notice<'_> {
         ))
     }
 
-    /// Builds one job per destination, skipping any webhook that the tenant may no longer use.
+    /// Builds one notification job for each destination of the alert rule, skipping any webhook that the tenant may no
+    /// longer use.
     pub(crate) fn jobs(&self, webhooks: &[Webhook], applied: LogIndex) -> Result<Vec<JobSpec>, Violation> {
         let mut jobs = Vec::new();
         for (position, destination) in (1..).zip(&self.rule.notify) {

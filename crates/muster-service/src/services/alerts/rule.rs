@@ -20,7 +20,8 @@ fn name_or_all(field: &str, value: &str) -> Result<Name, Violation> {
     }
 }
 
-/// Validates a rule. `webhooks` are the names that its tenant may use. Field names in errors are relative to the rule.
+/// Validates an alert rule. `webhooks` are the names of the webhooks that its tenant may use. Field names in errors are
+/// relative to the rule.
 pub(super) fn validated(rule: v1::AlertRule, webhooks: &[Name]) -> Result<AlertRule, Violation> {
     let span = |field, value| validate::span(field, Some(&value), 0, SPAN_MAX, 0);
     let mut schedule = Name::default();

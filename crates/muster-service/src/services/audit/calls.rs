@@ -115,7 +115,7 @@ impl Api {
         })
     }
 
-    /// Returns the audit record with this number, if it exists.
+    /// Returns the audit record with this sequence number, if it exists.
     pub(crate) async fn audit_record(&self, number: u64, deadline: Instant) -> Result<Option<v1::AuditRecord>, Error> {
         let read = move |store: &StateStore| store.audit(number..number + 1, false, 1);
         let record = self.read_audit_log(deadline, read).await?.pop();

@@ -7,38 +7,39 @@ use muster_store::StateStore;
 
 use crate::caller::key::id_text;
 
-/// The number of records per read, and the maximum number examined for one page.
+/// The number of audit records per read from the store, and the maximum number that a search examines for one page.
 const CHUNK: usize = 500;
 const BUDGET: usize = 10_000;
 
-/// The tenants whose records are returned.
+/// The tenants whose audit records a search returns.
 pub(super) enum TenantFilter {
-    /// All tenants.
+    /// The audit records of all tenants.
     All,
-    /// Every tenant that has had this name.
+    /// The audit records of every tenant that has had this name.
     Name(Name),
-    /// The tenant with this id.
+    /// The audit records of the tenant with this id.
     Id(TenantId),
 }
 
-/// The criteria of a search. An empty field matches every record.
+/// The criteria of a search of the audit log. An empty field matches every record.
 pub(super) struct Search {
     pub(super) of: TenantFilter,
     pub(super) caller: Name,
     pub(super) action: Name,
     pub(super) object: Name,
-    /// The range of replicated time to search. 0 leaves that end unbounded.
+    /// The start of the time range to search, in the state machine's time; `before` is its end. 0 leaves that end
+    /// unbounded.
     pub(super) from: Timestamp,
     pub(super) before: Timestamp,
     pub(super) oldest_first: bool,
-    /// The number of the last record of the previous page, or 0 for the first page.
+    /// The sequence number of the last audit record of the previous page, or 0 for the first page.
     pub(super) after: u64,
     pub(super) limit: usize,
 }
 
 impl Search {
-    /// Searches the records from `first` to `last`. Returns the matches and the cursor for the next page, which is 0 if
-    /// there is none.
+    /// Searches the audit records numbered `first` to `last`. Returns the matches and the cursor for the next page,
+    /// which is 0 if there is none.
     pub(super) fn run(
         &self,
         store: &StateStore,
@@ -102,7 +103,7 @@ impl Search {
     }
 }
 
-/// Returns the number of the first record at or after the time `at`.
+/// Returns the sequence number of the first audit record at or after the time `at`.
 fn first_record_since(store: &StateStore, at: Timestamp, first: u64, last: u64) -> muster_store::Result<u64> {
     let (mut low, mut high) = (first, last + 1);
     while low < high {

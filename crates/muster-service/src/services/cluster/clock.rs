@@ -10,16 +10,18 @@ use crate::convert::TimeOfDay;
 use crate::errors::{Error, Violation};
 use crate::validate;
 
-/// The clock skew below which the cluster's time counts as correct, in milliseconds.
+/// `ResetClock` changes nothing if the cluster's time differs from the nodes' clocks by less than this many
+/// milliseconds.
 const SKEW_TOLERANCE: u64 = 1_000;
 
 impl Api {
-    /// Returns the converter from replicated time to wall-clock time.
+    /// Returns the converter from the state machine's timestamps to wall-clock time.
     pub(crate) fn time_of_day(&self) -> TimeOfDay {
         TimeOfDay(self.raft().clock_offset())
     }
 
-    /// Validates a wall-clock timestamp and converts it to replicated time. Returns 0 if it is absent.
+    /// Validates a wall-clock timestamp from a request and converts it to the state machine's time. Returns 0 if it is
+    /// absent.
     pub(crate) fn instant(&self, field: &str, at: Option<&prost_types::Timestamp>) -> Result<Timestamp, Violation> {
         let Some(at) = at else { return Ok(0) };
         let at = validate::instant(field, at)?;

@@ -16,7 +16,7 @@ use crate::caller::Caller;
 use crate::convert::TimeOfDay;
 use crate::errors::Error;
 
-/// The durability guarantee of an acknowledged call.
+/// The description of an acknowledged call's durability that `GetStatus` reports.
 const DURABILITY: &str = "synced to disk on a majority of nodes and applied on the leader";
 
 impl Api {

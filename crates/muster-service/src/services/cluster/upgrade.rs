@@ -39,7 +39,7 @@ impl Api {
     }
 }
 
-/// Returns the highest level that all members support, or `None` if any member has not reported recently.
+/// Returns the highest feature level that all members support, or `None` if any member has not reported recently.
 fn highest_common_level(members: &[MemberLevel]) -> Option<u32> {
     let levels: Option<Vec<u32>> = members
         .iter()
@@ -48,7 +48,7 @@ fn highest_common_level(members: &[MemberLevel]) -> Option<u32> {
     levels?.into_iter().min()
 }
 
-/// Returns the level to activate, if every member supports it. A request for 0 selects the highest such level.
+/// Returns the feature level to activate, if every member supports it. A request for 0 selects the highest such level.
 fn level_to_activate(members: &[MemberLevel], requested: u32) -> Result<u32, Error> {
     let objection = |member: &MemberLevel| match &member.understands {
         None => Some(format!("node {} has not responded recently", member.node)),

@@ -13,7 +13,7 @@ use crate::convert;
 use crate::convert::groups::group_name;
 use crate::errors::Error;
 
-/// The maximum number of groups in one response.
+/// The maximum number of groups of dead jobs with the same error in one response.
 const GROUPS_MAX: usize = 1_000;
 
 impl Api {

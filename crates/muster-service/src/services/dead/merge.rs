@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 
 use crate::json_fields::{Fields, fields_up_to};
 
-/// The maximum nesting depth of the objects in a patch.
+/// The maximum nesting depth of the objects in a JSON merge patch.
 const DEPTH_MAX: usize = 32;
 
 /// Applies the patch `changes` to `json`. Returns `None` if either is invalid JSON, or if the patch is nested too
@@ -23,7 +23,8 @@ fn fields(json: &RawValue) -> Option<Fields<'_>> {
     fields_up_to(json, usize::MAX)
 }
 
-/// Appends `json` to `text` with the patch applied.
+/// Applies the JSON merge patch `changes` to `json`, and appends the result to `text`. Returns `None` if the patch is
+/// nested deeper than `depth`.
 fn merge(json: Option<&RawValue>, changes: &RawValue, depth: usize, text: &mut String) -> Option<()> {
     let Some(changes) = fields(changes) else {
         text.push_str(changes.get());

@@ -17,8 +17,8 @@ use crate::convert;
 use crate::errors::{Error, Violation};
 use crate::validate::{self, Context};
 
-/// The default retention of an event with a key. It is long enough for a job whose enqueue is in flight, even if the
-/// producer retries a few times.
+/// How long a published event with a key is retained by default, so that a job that waits for it can still be enqueued
+/// afterwards. It is long enough for a job whose enqueue is in flight, even if the producer retries a few times.
 const RETENTION_DEFAULT: Millis = 600_000;
 
 impl Api {
@@ -61,7 +61,8 @@ impl Api {
         }
     }
 
-    /// Returns whether the history contains this event. Fails if it contains a different event with the same id.
+    /// Returns whether this event was published before, according to the history. Fails if a different event had the
+    /// same id.
     async fn was_published(&self, tenant: TenantId, event: &NewEvent) -> Result<bool, Error> {
         let now = self.raft().read(|core| core.meta().now);
         let wanted = vec![DuplicateQuery::new(tenant, event.call.clone(), false)];

@@ -1,4 +1,5 @@
-//! Sets and reads history quotas. The leader enforces them in `leader::history_quotas`.
+//! Sets and reads the quotas on the size of a tenant's finished jobs. The leader enforces them in
+//! `leader::history_quotas`.
 
 use muster_core::SettingsCommand;
 use muster_proto::v1;

@@ -154,7 +154,7 @@ impl Api {
     }
 }
 
-/// Validates the grace period for running jobs, if one is given.
+/// Validates the grace period that a cancellation gives running jobs to stop, if one is given.
 pub(crate) fn grace(given: Option<&prost_types::Duration>) -> Result<Option<Millis>, Error> {
     if given.is_none() {
         return Ok(None);

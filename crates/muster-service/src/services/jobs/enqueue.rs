@@ -140,7 +140,8 @@ impl Api {
             .collect()
     }
 
-    /// Searches the history and proposes the jobs, and repeats this for any job whose search was stale.
+    /// Searches the history for duplicates of the pending jobs, proposes the jobs that are new, and records each
+    /// outcome. Repeats both steps for any job whose search was stale.
     async fn settle<'o>(
         &self,
         pending: Pending,
@@ -188,7 +189,8 @@ impl Api {
         }
     }
 
-    /// Returns whether the job was created by the call that supplied this seed.
+    /// Returns whether the job was created by the call that supplied `seed`, the random value that is stored with each
+    /// job.
     pub(crate) async fn was_created_with_seed(
         &self,
         tenant: TenantId,
@@ -244,7 +246,8 @@ impl Api {
         Ok(Enqueued { state, ..first })
     }
 
-    /// Records the outcomes of the jobs that are found in the history, and returns the remaining jobs.
+    /// Searches the history of finished jobs for duplicates of the pending jobs. Records an outcome for each duplicate,
+    /// and returns the jobs that must still be proposed.
     async fn search(&self, mut pending: Pending, outcomes: &mut [Option<Outcome>]) -> Result<Pending, Error> {
         let now = self.raft().read(|core| {
             pending
@@ -282,15 +285,16 @@ impl Api {
     }
 }
 
-/// Returns whether the job has a `run_at` that could contradict its other fields. Only the core can check this, because
-/// this node's clock may lag.
+/// Returns whether the job has a `run_at` that could be later than its deadline or its unique key's `max_wait` allows.
+/// Only the state machine can check this, because this node's clock may lag.
 fn has_bounded_run_at(job: &v1::JobSpec) -> bool {
     let has_max_wait = job.unique.as_ref().is_some_and(|unique| unique.max_wait.is_some());
     job.run_at.is_some() && (job.deadline.is_some() || has_max_wait)
 }
 
-/// Fails the whole call with `error`, unless some jobs have already been accepted. In that case the error applies only
-/// to the jobs without an outcome, because a caller must be able to rely on "not done".
+/// Fails the whole enqueue call with `error`, unless some jobs have already been accepted. In that case the error
+/// applies only to the jobs without an outcome, because a caller must be able to rely on a failed call having had no
+/// effect.
 fn fail_rest(error: Error, outcomes: &mut [Option<Outcome>]) -> Result<(), Error> {
     if !outcomes.iter().any(|outcome| matches!(outcome, Some(Ok(_)))) {
         return Err(error);

@@ -16,7 +16,7 @@ use crate::errors::{Error, Violation};
 use crate::services::jobs::selection::{JobSelection, SELECTED_MAX};
 use crate::validate;
 
-/// The status of a job that is not live.
+/// The result of looking up a job that is not live in the history of finished jobs.
 enum HistoryStatus {
     /// The job is in the history, with this final state.
     Ended(JobState),
@@ -67,7 +67,7 @@ impl Api {
             prior_states(self.propose_once(caller.request, command, caller.deadline).await?)?
         };
         response.changed = count(&prior);
-        // Jobs that the core does not know may have finished long ago.
+        // A job that is not live may have finished, so look it up in the history.
         let unknown = jobs.iter().zip(&prior).filter(|(_, prior)| prior.is_none());
         let unknown = unknown.map(|(job, _)| *job).collect();
         let mut past = self
@@ -141,7 +141,7 @@ impl Api {
         Ok(response)
     }
 
-    /// Looks up the history status of each job, in order.
+    /// Looks up, for each job in order, whether it is in the history, has been removed from it, or is unknown.
     async fn history_statuses(
         &self,
         tenant: TenantId,

@@ -34,7 +34,8 @@ impl Api {
         new_id: Option<JobId>,
         applied: LogIndex,
     ) -> Result<Enqueued, Error> {
-        // A retry of the call has the same seed, by which it recognises the job that its first attempt created.
+        // The seed comes from the request id, so a retry of the call can recognise the job that its first attempt
+        // created.
         let (seed, deadline) = (caller.request.0 as u64, caller.deadline);
         let tenant = self.tenant_id(&caller.tenant, deadline).await?;
         let dead = self.find(tenant, from, deadline).await?;

@@ -11,18 +11,18 @@ use crate::validate;
 use crate::validate::filter;
 use crate::validate::filter::{optional_name, optional_text};
 
-/// The maximum number of jobs that one call selects.
+/// The maximum number of jobs that one bulk call, such as `SetPriority`, selects by id or by filter.
 pub(crate) const SELECTED_MAX: usize = 1_000;
 /// The maximum number of live jobs examined per acquisition of the state lock.
 const JOBS_PER_LOCK: usize = 2_000;
-/// The maximum number of lock acquisitions per call. A call may reach it before finding any job, and then returns only
-/// a page token.
+/// The maximum number of times that one call takes the state lock to scan for matching jobs. A call may reach this
+/// limit before finding any job, and then returns only a page token.
 const SCANS_MAX: usize = 50;
 
-/// The jobs that a request selects.
+/// The jobs that a bulk request applies to: a list of ids, or one page of the jobs that match a filter.
 pub(crate) enum JobSelection {
     Ids(Vec<JobId>),
-    /// A filter and a page token.
+    /// One page of the live jobs that match the filter. The string is the page token.
     Filter(Box<JobFilter>, String),
 }
 

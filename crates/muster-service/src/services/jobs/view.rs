@@ -9,7 +9,7 @@ use crate::convert::attempts::logged;
 use crate::convert::{self, TimeOfDay};
 
 impl Api {
-    /// Converts a job, including its running attempt, and omits the data that the caller may not see.
+    /// Converts a job to protobuf, including its running attempt, and omits the data that the caller may not see.
     pub(crate) fn job_view(&self, row: &JobRow, access: &Access) -> v1::Job {
         let mut job = if access.sees_payloads() {
             self.notes().record_job_read(access, row);
@@ -24,7 +24,7 @@ impl Api {
         job
     }
 
-    /// Adds the job's running attempt, if any.
+    /// If the job is running, adds its current attempt, lease expiry and stuck flag to the protobuf `job`.
     pub(crate) fn add_running(&self, row: &JobRow, job: &mut v1::Job) {
         let Some(lease) = &row.lease else { return };
         let (id, now) = (row.spec.id, self.raft().clock());

@@ -20,10 +20,11 @@ use crate::services::jobs::selection::job_filter;
 /// The maximum number of job updates buffered for one client.
 const PENDING_MAX: usize = 1_000;
 
-/// A job's change index and progress time when it was last sent. Used to skip updates that contain nothing new.
+/// The log index of a job's last change and the time of its last progress report, as last sent to a watching client.
+/// Used to skip updates that contain nothing new.
 type JobRevision = (LogIndex, Timestamp);
 
-/// The updates that have not been sent to a client yet.
+/// The job updates that have not been sent to a `WatchJobs` client yet.
 #[derive(Default)]
 struct PendingUpdates {
     jobs: HashMap<JobId, v1::Job>,
@@ -32,7 +33,8 @@ struct PendingUpdates {
     error: Option<Error>,
 }
 
-/// The buffer between the task that receives changes and the response stream, which advances at the client's pace.
+/// The buffer between the task that receives job changes and a `WatchJobs` response stream, which advances at the
+/// client's pace.
 #[derive(Default)]
 struct Outbox {
     pending: Mutex<PendingUpdates>,
@@ -108,7 +110,7 @@ impl Api {
                 () = stopped.cancelled() => {}
             }
         });
-        // Both are dropped with the stream.
+        // Dropping the stream releases the permit and stops the forwarding task.
         let held = (permit, stop.drop_guard());
         let responses = futures::stream::unfold((outbox, held), |(outbox, held)| async move {
             let update = outbox.next().await?;
@@ -119,7 +121,8 @@ impl Api {
         Ok(caller.access.while_authorized(first.chain(responses)))
     }
 
-    /// Reads the changed jobs into the outbox, whether or not the client keeps up.
+    /// Adds each changed job that matches the filter to `outbox`, the client's buffer, without waiting for the client
+    /// to read it.
     async fn forward_changes(&self, mut feed: JobFeed, tenant: TenantId, filter: &JobFilter, outbox: &Outbox) {
         let mut before: HashMap<JobId, JobRevision> = HashMap::new();
         while let Some(JobChanges { jobs, missed }) = feed.next().await {

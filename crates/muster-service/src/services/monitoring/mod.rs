@@ -14,7 +14,7 @@ use crate::caller::Caller;
 use crate::errors::Error;
 use crate::validate::filter::optional_name;
 
-/// The jobs that a request selects.
+/// The tenant, queue and kind that a monitoring request is restricted to.
 #[derive(Clone, Debug, Default)]
 struct Selection {
     /// `None` selects all tenants.

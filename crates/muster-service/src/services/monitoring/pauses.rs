@@ -1,4 +1,4 @@
-//! `ListPauses`: who paused something, and when.
+//! `ListPauses`: lists who paused a tenant or its queues, kinds and schedules, and when.
 
 use std::cmp::Reverse;
 

@@ -1,4 +1,4 @@
-//! `QueryStats`: depth and activity, grouped by tenant, queue or kind.
+//! `QueryStats`: the current backlog and past job counts, grouped by tenant, queue or kind.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -19,10 +19,12 @@ const PERIOD_DEFAULT: Millis = 3_600_000;
 const PERIOD_MAX: Millis = 30 * 24 * 3_600_000;
 const GROUPS_DEFAULT: u32 = 50;
 const GROUPS_MAX: u32 = 1_000;
-/// The maximum number of groups that a query tracks. Further groups are merged into the unattributed group.
+/// The maximum number of groups (combinations of tenant, queue and kind) that a statistics query tracks. Further groups
+/// are merged into one catch-all group.
 const TRACKED_MAX: usize = 20_000;
 
-/// Identifies a group by tenant, queue and kind. `None` is the group of unattributed activity.
+/// Identifies a group of statistics by tenant, queue and kind. `None` is the catch-all group for activity that cannot
+/// be attributed to one.
 type Key = Option<(TenantId, Name, Name)>;
 
 #[derive(Clone)]
@@ -32,7 +34,8 @@ struct Grouping {
 }
 
 impl Grouping {
-    /// Returns the group of a series, or `None` if the request does not select the series.
+    /// Returns the result group to which the statistics of this tenant, queue and kind belong, or `None` if the request
+    /// filters them out.
     fn key(&self, tenant: TenantId, queue: &Name, kind: &Name) -> Option<Key> {
         let by = |dimension| self.by.contains(&dimension);
         let name = |dimension, name: &Name| if by(dimension) { name.clone() } else { Name::default() };
@@ -56,7 +59,8 @@ struct Group {
     total: Counts,
     depth: v1::Depth,
     oldest: Option<Timestamp>,
-    /// For each interval in which attempts finished, whether one of them failed.
+    /// For each statistics interval in which attempts finished, whether any of them failed. Keyed by the interval's
+    /// start.
     failures: BTreeMap<Timestamp, bool>,
 }
 
@@ -130,7 +134,8 @@ fn dimension(number: i32) -> Result<v1::StatsDimension, Violation> {
     })
 }
 
-/// Returns the requested period in wall-clock time, and the finest resolution that still covers it.
+/// Returns the period of a statistics query in wall-clock time, and the finest resolution that is still retained for
+/// all of it.
 fn period(request: &v1::QueryStatsRequest, now: Timestamp) -> Result<(Range<Timestamp>, Resolution), Violation> {
     let instant = |field, at: Option<&_>| at.map(|at| validate::instant(field, at)).transpose();
     let out_of_range =

@@ -1,4 +1,4 @@
-//! Reads the two sources of statistics: the stored intervals, and the current load of the lanes.
+//! Reads the two sources of statistics: the stored counts per time interval, and the current numbers of live jobs.
 
 use std::ops::Range;
 
@@ -8,11 +8,12 @@ use tokio::time::Instant;
 use crate::api::Api;
 use crate::errors::Error;
 
-/// The maximum number of lanes examined per acquisition of the state lock.
+/// The maximum number of lanes (groups of jobs with the same routing and limits) whose job counts are read per
+/// acquisition of the state lock.
 const LANES_PER_LOCK: usize = 2_000;
 
 impl Api {
-    /// Returns the cluster's current wall-clock time, by which intervals are labelled.
+    /// Returns the cluster's current wall-clock time, which is the time base of the statistics intervals.
     pub(crate) fn now(&self) -> Timestamp {
         let clock = self.raft().clock().saturating_add_signed(self.raft().clock_offset());
         clock.max(self.raft().read(Core::time_of_day))
@@ -34,7 +35,8 @@ impl Api {
         .await
     }
 
-    /// Visits the lanes of one tenant, or of all, in steps that are short enough not to delay `apply`.
+    /// Calls `visit` with the live job counts of each lane (jobs with the same routing and limits) of one tenant, or of
+    /// all tenants. Holds the state lock only briefly, so that applying log entries is not delayed.
     pub(crate) async fn visit_lanes(
         &self,
         tenant: Option<TenantId>,

@@ -1,4 +1,4 @@
-//! Manages calendars, which list the days on which a schedule does not tick.
+//! Manages calendars, which list the days on which a schedule does not run.
 
 use muster_core::ranges::CALENDAR_DAYS_MAX;
 use muster_core::{Day, ScheduleCommand};

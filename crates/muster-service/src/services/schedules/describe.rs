@@ -109,7 +109,8 @@ fn catch_up(given: Option<&v1::CatchUp>) -> Result<CatchUp, Violation> {
     }
 }
 
-/// Validates the template of the job that each tick enqueues, and clears the fields that are specific to one job.
+/// Validates the template of the job that a schedule enqueues at each scheduled time, and clears the fields that are
+/// specific to one job.
 fn template(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violation> {
     for (field, given) in [("id", &job.id), ("tenant", &job.tenant)] {
         if !given.is_empty() {
@@ -143,7 +144,7 @@ fn same_job(a: &JobSpec, b: &JobSpec) -> bool {
     without_payload(a) == without_payload(b)
 }
 
-/// Returns the protobuf names of the fields that differ between two definitions.
+/// Returns the protobuf names of the fields that differ between two definitions of a schedule.
 pub(super) fn changed(before: &ScheduleSpec, after: &ScheduleSpec) -> Vec<&'static str> {
     let cron = |spec: &ScheduleSpec| match &spec.timing {
         Timing::Cron { pattern, .. } => Some(pattern.clone()),

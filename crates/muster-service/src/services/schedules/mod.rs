@@ -24,7 +24,7 @@ use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::validate::{self, Context, required};
 
-/// The maximum number of ticks in one preview or backfill.
+/// The maximum number of scheduled times in one preview or backfill of a schedule.
 const INSTANTS_MAX: u32 = 1_000;
 
 impl Api {
@@ -103,12 +103,12 @@ impl Api {
         self.times(owner.id, &spec)
             .and_then(|_| Ok(muster_cron::check_jitter(&spec)?))
             .map_err(|violation| violation.within("schedule"))?;
-        // Checked here, because a preview proposes no command.
+        // Check the feature level here, because a preview proposes no command that would check it.
         self.check_level(spec.job.required_level(), caller.deadline).await?;
         Ok((name, Arc::new(spec)))
     }
 
-    /// Returns the tick times of a schedule. Rejects a pattern that never matches a future time.
+    /// Returns the times at which a schedule runs. Rejects a pattern that never matches a future time.
     fn times(&self, tenant: TenantId, spec: &ScheduleSpec) -> Result<Times, Violation> {
         let (days, now) = self
             .raft()
@@ -382,7 +382,8 @@ impl Api {
         Err(Error::NotDone(why))
     }
 
-    /// Returns when a schedule next runs, or 0 for never. Computes the next tick if no leader has done so yet.
+    /// Returns when a schedule next runs, or 0 for never. If `next` is 0 because no leader has computed it yet, uses
+    /// the first scheduled time after `done`.
     fn next_run(&self, row: &ScheduleRow, done: Timestamp, next: Timestamp) -> Timestamp {
         let next = match next {
             _ if row.paused.is_some() => NEVER,

@@ -13,7 +13,8 @@ use crate::convert;
 use crate::convert::options;
 
 impl Api {
-    /// Converts a schedule to protobuf. `with_details` includes the payload and the recent ticks.
+    /// Converts a schedule to protobuf. `with_details` includes the job's payload and the outcomes of the recent
+    /// scheduled times.
     pub(super) fn schedule_to_proto(&self, view: &ScheduleView, with_details: bool) -> v1::Schedule {
         let (row, ticks) = (&view.row, &view.ticks);
         let records = ticks.records.iter().rev().filter(|_| with_details);
@@ -34,7 +35,7 @@ impl Api {
         }
     }
 
-    /// Converts the schedule that a dry run would create.
+    /// Builds the protobuf form of the schedule that a dry run would create, including its next run time.
     pub(super) fn dry_run_to_proto(&self, name: &Name, spec: Arc<ScheduleSpec>) -> v1::Schedule {
         let (now, tenant) = self
             .raft()

@@ -15,9 +15,9 @@ use crate::errors::Error;
 use crate::services::jobs::list::HISTORY_BUDGET;
 use crate::validate;
 
-/// How long one call purges before it returns the remaining count.
+/// How long one `PurgeTenant` call deletes data before it returns the remaining count.
 const PURGE_TIME_PER_CALL: Duration = Duration::from_secs(2);
-/// The time before the deadline at which counting the history stops, so that the call can still complete.
+/// How long before its deadline a tenant purge stops counting finished jobs, so that the call can still complete.
 const DEADLINE_RESERVE: Duration = Duration::from_secs(2);
 
 impl Api {
@@ -93,8 +93,8 @@ impl Api {
         }
     }
 
-    /// Runs one step of a multi-step operation, and returns the remaining count. The call as a whole is audited, not
-    /// its individual steps.
+    /// Proposes one step of a tenant's purge, or of the cancellation of its running jobs, and returns the number of
+    /// items that remain. The call as a whole is audited, not its individual steps.
     async fn run_tenancy_step(&self, step: TenancyCommand, deadline: Instant) -> Result<u64, Error> {
         match self.raft().propose(step.into(), deadline).await? {
             Reply::Left { count } => Ok(count),
@@ -123,7 +123,7 @@ impl Api {
         Ok(count)
     }
 
-    /// Builds the response for a completed purge, including its audit record.
+    /// Builds the response for a completed tenant purge, including its audit record.
     async fn purge_response(
         &self,
         receipt: &PurgeReceipt,

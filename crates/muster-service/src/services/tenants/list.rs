@@ -1,4 +1,4 @@
-//! Lists tenants, either all of them or a selection with totals over all tenants.
+//! `ListTenants`: lists all tenants or a filtered page of them, with job totals over all tenants.
 
 use std::cmp::Reverse;
 
@@ -153,7 +153,8 @@ mod tests {
         })
     }
 
-    /// Returns the names on the page, followed by `+` if there are more, or the reason of the error.
+    /// Runs a tenant query. Returns the names on the page, followed by `+` if there are more, or the reason of the
+    /// error.
     fn list(page_size: u32, after: &str, name_contains: &str, order: i32) -> String {
         let request = v1::ListTenantsRequest {
             page_size,

@@ -1,4 +1,5 @@
-//! `UsageService`: metered usage, its cost, and waste.
+//! `UsageService`: reports the tenants' metered usage, its cost, and the part of it that was wasted, such as failed
+//! attempts.
 
 mod prices;
 mod report;
@@ -20,7 +21,7 @@ use crate::{convert, validate};
 const PAGE_DEFAULT: u32 = 1_000;
 const PAGE_MAX: u32 = 10_000;
 const WASTE_MAX: usize = 100;
-/// The shortest time from which a month's cost is extrapolated.
+/// The shortest period of observed usage from which a month's cost is extrapolated.
 const OBSERVED_MIN: Millis = 3_600_000;
 
 fn date_of(time: Timestamp) -> Date {
@@ -34,7 +35,7 @@ fn start_of(date: Date) -> Timestamp {
     start.map_or(0, |start| start.as_millisecond().max(0) as Timestamp)
 }
 
-/// Returns the first and last day of a report.
+/// Returns the first and last day that a usage report covers. The default is the current month so far.
 fn days(request: &v1::GetUsageRequest, now: Timestamp) -> Result<(Date, Date), Violation> {
     let parse = |field, text: &str| {
         let date = Date::strptime("%Y-%m-%d", text);

@@ -1,4 +1,4 @@
-//! Reads and changes prices.
+//! Reads and changes the unit prices from which usage reports compute costs.
 
 use muster_core::{Prices, SettingsCommand};
 use muster_proto::v1;
@@ -8,7 +8,7 @@ use crate::caller::Caller;
 use crate::errors::{Error, Reason, Violation};
 use crate::validate;
 
-/// Prices are stored in millionths of the currency.
+/// The number of stored units per unit of currency. Prices are stored in millionths.
 const PARTS: f64 = 1e6;
 const PRICE_MAX: f64 = 1e9;
 const CURRENCY_BYTES_MAX: usize = 8;

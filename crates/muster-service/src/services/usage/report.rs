@@ -5,16 +5,18 @@ use std::collections::BTreeMap;
 use muster_core::{ALL_TENANTS, Counts, Name, StatsRow, TenantId, Timestamp};
 use muster_proto::v1::{self, UsageDimension, WasteCause};
 
-/// The maximum number of rows in a report, and of the combinations of tenant and kind whose waste it tracks.
+/// The maximum number of rows in a usage report, and of the combinations of tenant and kind for which it tracks wasted
+/// usage.
 pub(super) const ROWS_MAX: usize = 500_000;
-/// The name for the kinds beyond a tenant's limit. No real kind can have this name.
+/// The name under which a usage report groups the job kinds that exceed the number metered separately per tenant. No
+/// real kind can have this name.
 const OTHER: &str = "(other)";
 const GIB: f64 = (1_u64 << 30) as f64;
 
-/// The day, tenant and kind of a row; zero or empty where the report is not grouped by them.
+/// The day, tenant and kind of a row in a usage report. A field is zero or empty if the report is not grouped by it.
 pub(super) type Key = (Timestamp, TenantId, Name);
 
-/// Metered quantities.
+/// The billable quantities in one row of a usage report: jobs, attempts, slot time, payload bytes and storage.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Usage {
     jobs: u64,
@@ -83,7 +85,7 @@ fn waste_in(counts: &Counts) -> impl Iterator<Item = (WasteCause, u64, Usage)> {
         .filter(|(_, count, usage)| *count > 0 || usage.slot_ms > 0)
 }
 
-/// A report that is being accumulated.
+/// A usage report that is being accumulated from daily statistics.
 #[derive(Default)]
 pub(super) struct Report {
     /// Restricts the report to one kind.

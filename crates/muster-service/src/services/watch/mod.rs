@@ -1,4 +1,5 @@
-//! `WatchTokenService`, and the two operations that a watch token permits. `muster-api` serves those to browsers.
+//! `WatchTokenService`, and the two operations that a watch token permits: reading the progress of one job, batch or
+//! workflow, and cancelling it. `muster-api` serves those operations to browsers.
 
 mod progress;
 mod token;
@@ -74,7 +75,7 @@ impl Api {
         })
     }
 
-    /// Returns the cluster's signing key, creating it for the first token.
+    /// Returns the key with which the cluster signs watch tokens, creating it for the first token.
     async fn signing_key(&self, deadline: Instant) -> Result<SigningKey, Error> {
         let stored = || self.raft().read(|core| core.settings().token_key);
         if stored().is_none() {
@@ -113,7 +114,7 @@ impl Api {
         }
     }
 
-    /// Verifies a token, and returns its claims and the name of its tenant.
+    /// Checks the signature and expiry of a watch token, and returns its claims and the name of its tenant.
     async fn verified(&self, token: &str, deadline: Instant) -> Result<(Claims, Name), Error> {
         // Another node may have just created the key.
         if self.raft().read(|core| core.settings().token_key.is_none()) {
@@ -131,7 +132,8 @@ impl Api {
         Ok((claims, self.tenant_name(claims.tenant).into()))
     }
 
-    /// Returns the progress of a token's target, after cancelling it if `cancel` is set.
+    /// Returns the progress of the job, batch or workflow that a watch token names, after cancelling it if `cancel` is
+    /// set.
     pub(crate) async fn watch(&self, token: &str, cancel: bool, from: Option<IpAddr>) -> Result<Progress, Error> {
         let deadline = Instant::now() + self.call_timeout();
         let (claims, tenant) = self.verified(token, deadline).await?;
@@ -155,7 +157,7 @@ impl Api {
     }
 }
 
-/// Builds the audited command that cancels a token's target.
+/// Builds the audited command that cancels the job, batch or workflow that a watch token names.
 fn cancellation(claims: &Claims, tenant: Name, from: Option<IpAddr>) -> Command {
     let (id, owner) = (claims.id, tenant.clone());
     let (action, command) = match claims.target {

@@ -17,7 +17,7 @@ enum State {
     Cancelled,
 }
 
-/// The body of a response from `/watch`.
+/// The state and progress of a job, batch or workflow, as the JSON body of a response from `/watch`.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Progress {

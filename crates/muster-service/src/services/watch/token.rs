@@ -5,10 +5,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use muster_core::{JobId, SigningKey, TenantId, Timestamp};
 
 const PREFIX: &str = "mwt_";
-/// The encoded size of the claims: the target's type, the cancel flag, the tenant, the expiry and the target's id.
+/// The encoded size of a watch token's claims: the target's type, the cancel flag, the tenant, the expiry and the
+/// target's id.
 const CLAIMS_BYTES: usize = 1 + 1 + 8 + 8 + 16;
 
-/// The type of object that a token watches.
+/// The type of object whose progress a watch token reveals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Target {
@@ -17,18 +18,20 @@ pub(crate) enum Target {
     Workflow = 2,
 }
 
-/// The permissions of a token.
+/// The signed contents of a watch token: the job, batch or workflow that its holder may watch, until when, and whether
+/// the holder may cancel it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Claims {
     pub(super) target: Target,
     pub(super) may_cancel: bool,
     pub(super) tenant: TenantId,
-    /// The expiry, in replicated time.
+    /// The time at which the token expires, on the cluster's clock.
     pub(super) expires_at: Timestamp,
     pub(super) id: JobId,
 }
 
-/// Computes the message authentication code. It covers the cluster id, because a restored cluster has the same key.
+/// Computes the message authentication code of a watch token. It covers the cluster id, because a restored cluster has
+/// the same key.
 fn code(key: &SigningKey, cluster: u128, claims: &[u8]) -> blake3::Hash {
     blake3::keyed_hash(&key.0, &[&cluster.to_be_bytes(), claims].concat())
 }

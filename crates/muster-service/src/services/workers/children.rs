@@ -12,14 +12,15 @@ use crate::caller::access::Access;
 use crate::errors::{Error, Violation};
 use crate::validate::{self, Context};
 
-/// The timeout for preparing the children of one frame. It is short because the worker's later frames, including its
-/// heartbeats, wait meanwhile.
+/// The timeout for validating and preparing the child jobs in one frame from a worker. It is short because the worker's
+/// later frames, including its heartbeats, wait meanwhile.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The child jobs in a frame, with the index of the report that they belong to.
+/// The child jobs in a frame from a worker, grouped by the index of the success report that carries them.
 pub(crate) type FrameChildren = Vec<(usize, Vec<v1::JobSpec>)>;
 
-/// Removes the children from a report. They can be validated only once the parent's tenant is known.
+/// Removes and returns the child jobs in a worker's success report. They can be validated only once the parent's tenant
+/// is known.
 pub(crate) fn take(report: &mut v1::AttemptReport) -> Option<Vec<v1::JobSpec>> {
     match &mut report.outcome {
         Some(v1::attempt_report::Outcome::Succeeded(done)) if !done.children.is_empty() => {
@@ -29,7 +30,7 @@ pub(crate) fn take(report: &mut v1::AttemptReport) -> Option<Vec<v1::JobSpec>> {
     }
 }
 
-/// Removes the children from all reports in a frame.
+/// Removes and returns the child jobs of all reports in a frame from a worker.
 pub(crate) fn take_all(frame: &mut v1::WorkerFrame) -> FrameChildren {
     frame
         .reports
@@ -83,8 +84,8 @@ impl Api {
         Ok(())
     }
 
-    /// Like `add_children`, but for a stream, where a report cannot be rejected. An error changes the attempt's outcome
-    /// instead.
+    /// Validates child jobs and attaches them to the reports from a worker's stream, like `add_children`. A stream
+    /// cannot reject a report, so an error fails or snoozes the attempt instead.
     pub(crate) async fn add_all_children(
         &self,
         access: &Access,
@@ -99,8 +100,8 @@ impl Api {
         }
     }
 
-    /// Returns the tenant of a live job. Catches up first if the job is unknown, because another node may have just
-    /// delivered it.
+    /// Returns the tenant of a live job. If the job is unknown, this node first catches up with the leader, because
+    /// another node may have just delivered the job.
     async fn live_owner(&self, job: JobId, deadline: Instant) -> Result<Option<TenantView>, Error> {
         let owner = || self.raft().read(|core| core.tenant(core.owner_of(job)?));
         if let Some(owner) = owner() {

@@ -18,7 +18,8 @@ fn has_error(report: &AttemptReport) -> bool {
 }
 
 impl Api {
-    /// Rewrites reports that older nodes could not read. They are not rejected, because that would lose the outcome.
+    /// Downgrades attempt reports to the cluster's feature level, so that nodes of an older release can read them. They
+    /// are not rejected, because that would lose the outcome.
     fn adapt_reports_to_level(&self, reports: &mut [AttemptReport]) {
         let level = self.raft().read(Core::level);
         for report in reports {

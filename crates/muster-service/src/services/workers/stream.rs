@@ -23,7 +23,7 @@ use crate::{convert, validate};
 
 /// The maximum number of queued acknowledgements for reports on jobs that the caller may not run.
 const FOREIGN_ACKS_MAX: usize = 1_000;
-/// The timeout for the first frame of a new stream.
+/// How long a worker has to send its hello frame after opening a stream.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Api {
@@ -179,8 +179,8 @@ async fn read(
             api.add_all_children(&access, &mut input.reports, children).await;
         }
         for report in access.take_foreign(&mut input.reports) {
-            // Drop the acknowledgement if the queue is full. A caller that sends so many foreign reports does not need
-            // a response to each.
+            // Drop the acknowledgement if the queue is full. A caller that sends so many reports on jobs that it may
+            // not run does not need a response to each.
             let _full =
                 foreign_ack_sender.try_send(convert::ack(report.job, report.lease.fence(), ReportReply::LeaseLost));
         }
@@ -193,7 +193,8 @@ async fn read(
     }
 }
 
-/// Wraps the acknowledgement of a report that was not passed to the session.
+/// Builds a response frame for a worker that contains only `ack`. Used for a report that was not passed to the worker's
+/// session.
 fn ack_response(ack: v1::ReportAck) -> v1::WorkResponse {
     let frame = v1::NodeFrame {
         acks: vec![ack],
@@ -247,7 +248,8 @@ fn outputs(raft: Raft, receiver: SessionReceiver, failure: Failure) -> ResponseS
     .boxed()
 }
 
-/// Converts a session's output to a frame. `now` is the replicated time.
+/// Converts the jobs, acknowledgements and stop requests from a worker's session to a protobuf frame. `now` is the time
+/// on the cluster's clock.
 fn frame(output: &SessionOutput, now: Timestamp) -> v1::NodeFrame {
     use v1::stop_attempt::Reason as Why;
     v1::NodeFrame {

@@ -156,8 +156,8 @@ fn parents(given: &[v1::WorkflowJob]) -> Result<Vec<Vec<(usize, Need)>>, Violati
     Ok(all)
 }
 
-/// Adds the implicit parents of each job that has a condition: all jobs without a condition and, for `finally`, also
-/// the `any_failed` jobs.
+/// Adds the implicit dependencies of each workflow job that has a `when` condition. Such a job waits for all jobs
+/// without a condition and, if its condition is `finally`, also for the `any_failed` jobs.
 fn add_conditions(given: &[v1::WorkflowJob], parents: &mut [Vec<(usize, Need)>]) -> Result<(), Violation> {
     let mut edges: usize = parents.iter().map(Vec::len).sum();
     for (at, job) in given.iter().enumerate() {
@@ -194,8 +194,8 @@ fn add_conditions(given: &[v1::WorkflowJob], parents: &mut [Vec<(usize, Need)>])
     Ok(())
 }
 
-/// Moves each parent up to the first job in the call that depends on it. Jobs that share an ordering key then run in the order of the call,
-/// even if one of them waits for a job that is listed later.
+/// Moves each parent in `order` up to the first job in the request that depends on it. Workflow jobs that share an
+/// ordering key then run in the order of the request, even if one of them waits for a job that is listed later.
 fn pull_parents_forward(order: &mut [usize], parents: &[Vec<(usize, Need)>]) {
     let mut needed_at: Vec<usize> = (0..order.len()).collect();
     for child in order.iter().rev() {

@@ -24,7 +24,8 @@ use crate::ids::IdGenerator;
 use crate::services::jobs::cancel::grace;
 use crate::validate;
 
-/// The maximum number of live jobs read per acquisition of the state lock, which blocks applying entries.
+/// The maximum number of a workflow's live jobs that are read per acquisition of the state lock, which blocks applying
+/// log entries.
 const READ_MAX: usize = 500;
 
 impl Api {
@@ -53,7 +54,8 @@ impl Api {
         })
     }
 
-    /// Returns whether the workflow existed before this call.
+    /// Searches the history for the workflow, and proposes it if it is not there. Returns whether the workflow existed
+    /// before this call.
     async fn run_workflow_once(
         &self,
         caller: &Caller,
@@ -64,7 +66,7 @@ impl Api {
     ) -> Result<bool, Error> {
         let (first, deadline) = (&graph.jobs[0], caller.deadline);
         if let Some(job) = self.find_in_history(tenant, id, &graph.jobs, deadline).await? {
-            // A workflow that is no longer listed is recognised by its first job.
+            // A workflow that the state machine no longer holds is recognised by its first job.
             let known = self.find_known_job(tenant, job, deadline).await?;
             if job == first.id && known.is_some_and(|known| known.fingerprint == first.fingerprint()) {
                 return Ok(true);
@@ -98,8 +100,8 @@ impl Api {
         }
     }
 
-    /// Returns a job with one of these ids that exists only in the history. Returns `None` if the workflow is still
-    /// listed in the core.
+    /// Returns the id of one of a new workflow's `jobs` that is already in the history, which means that the id has
+    /// been used before. Returns `None` if the state machine still holds the workflow.
     async fn find_in_history(
         &self,
         tenant: TenantId,
@@ -254,7 +256,8 @@ impl Api {
     }
 }
 
-/// Returns the id of the latest run of a step.
+/// Returns the job id of the latest run of the workflow step at `position`. A step gets a new job id each time it is
+/// retried.
 fn last_run(store: &StateStore, row: &WorkflowRow, position: u32) -> muster_store::Result<JobId> {
     let mut last = row.step(position);
     if row.tracks_runs() {
@@ -274,8 +277,8 @@ fn last_run(store: &StateStore, row: &WorkflowRow, position: u32) -> muster_stor
     Ok(last)
 }
 
-/// Returns the position and error of the first item that was rejected for its own reason, rather than because of
-/// another item.
+/// Returns the position and error of the first workflow job that was rejected for its own reason, rather than because
+/// another job was rejected.
 fn first_rejection(items: Vec<Result<muster_core::Enqueued, Refusal>>) -> (usize, Error) {
     let mut refusals = items
         .into_iter()

@@ -23,12 +23,12 @@ use crate::validate;
 
 /// The maximum number of retries of one workflow.
 const RETRIES_MAX: u32 = 100;
-/// The maximum total size of the parent results that a retry writes to the log again. Further results stay in the
-/// history.
+/// The maximum total size, in bytes, of the parent results that a workflow retry writes to the Raft log again. Further
+/// results stay in the history.
 const RESULTS_MAX: usize = 8 << 20;
-/// The size limit of a command, minus space for its audit record.
+/// The maximum size of a workflow retry's command: the size limit of any command, minus space for its audit record.
 const COMMAND_BYTES_MAX: usize = (20 << 20) - (64 << 10);
-/// How long a staged event is stored if its retry never arrives.
+/// How long an event that was proposed ahead of a large workflow retry is stored if the retry itself never arrives.
 const STAGED_FOR: Millis = 600_000;
 
 impl Api {
@@ -46,7 +46,7 @@ impl Api {
         Ok(v1::RetryWorkflowResponse { jobs })
     }
 
-    /// Returns the number of steps that run again.
+    /// Builds and proposes the retry of a workflow from its failed steps. Returns the number of steps that run again.
     async fn retry_workflow_once(&self, caller: &Caller, id: JobId, applied: LogIndex) -> Result<u32, Error> {
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
         let (row, level) = (self.workflow(owner.id, id)?, self.raft().read(Core::level));
@@ -113,8 +113,8 @@ impl Api {
             && steps().all(|job| job.state.is_terminal() || job.started_at == 0)
     }
 
-    /// Makes a retry small enough for one command. The events that its steps received are sent ahead, largest first. If that is not enough, the
-    /// results of other steps are left in the history.
+    /// Makes a workflow retry small enough for one command. The events that its steps received are proposed separately
+    /// beforehand, largest first. If that is not enough, the results of the parent steps are left in the history.
     async fn fit_into_command(&self, retry: &mut WorkflowRetry, deadline: Instant) -> Result<(), Error> {
         let size =
             |retry: &WorkflowRetry| Command::from(WorkflowCommand::Retry(Box::new(retry.clone()))).encoded_bytes();
@@ -161,7 +161,8 @@ impl Api {
     }
 }
 
-/// Takes the received event out of a step, in the form in which it is staged. Equal events of one workflow get the same key.
+/// Removes the event that a workflow step received from its `spec`, so that the event can be proposed ahead of the
+/// workflow's retry. Equal events of one workflow get the same key.
 fn take_event(workflow: JobId, spec: &mut JobSpec) -> Option<NewEvent> {
     let event = spec.extras.as_mut()?.wait.as_mut()?.event.take()?;
     let call = JobSpec {
@@ -178,8 +179,8 @@ fn take_event(workflow: JobId, spec: &mut JobSpec) -> Option<NewEvent> {
     Some(NewEvent::new(event.id.clone(), key, STAGED_FOR, call))
 }
 
-/// Returns for each job whether it runs again, either because it did not succeed or because a parent runs again. A job
-/// whose dependency can no longer be met stays skipped.
+/// Returns for each job of a workflow whether a retry runs it again, either because it did not succeed or because a
+/// parent runs again. A job whose dependency can no longer be met stays skipped.
 fn runs_again(members: &[Arc<JobRow>]) -> Vec<bool> {
     let mut again: Vec<bool> = Vec::with_capacity(members.len());
     for job in members {
@@ -197,8 +198,8 @@ fn runs_again(members: &[Arc<JobRow>]) -> Vec<bool> {
     again
 }
 
-/// Builds a retry from the jobs that run again and the parent results that they need. The caller must set `tenant`,
-/// `id` and `retries`.
+/// Builds the command that retries a workflow, from the jobs that run again and the parent results that they need. The
+/// caller must set `tenant`, `id` and `retries`.
 fn build_retry(members: &[Arc<JobRow>], again: &[bool], applied: LogIndex, level: u32) -> WorkflowRetry {
     let mut generator = IdGenerator::new();
     let mut retry = WorkflowRetry {
@@ -258,7 +259,7 @@ fn build_retry(members: &[Arc<JobRow>], again: &[bool], applied: LogIndex, level
     retry
 }
 
-/// Returns how many times a step was rerun, up to and including this run.
+/// Returns how many times a workflow step was rerun, up to and including the run `job`.
 fn reruns(job: &JobRow) -> u8 {
     let first = job.spec.member().map(|member| member.workflow.member(member.position));
     let mut runs = std::iter::successors(first, |id| Some(id.retried())).take(RETRIES_MAX as usize + 1);

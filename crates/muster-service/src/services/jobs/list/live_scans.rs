@@ -3,14 +3,16 @@
 
 use muster_core::{Acceptance, JobRow, LogIndex};
 
-/// One scan of the live jobs, which covered the jobs down to the position `down_to` as of the log index `at`.
+/// One step of a job listing's scan of the live jobs, newest first. It covered the jobs down to the position `down_to`
+/// as of the log index `at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LiveScan {
     pub(crate) down_to: Acceptance,
     pub(crate) at: LogIndex,
 }
 
-/// The scans of a listing, in order. Each continues where the previous one stopped.
+/// The scans of the live jobs that a paged job listing has made, in order. Each continues where the previous one
+/// stopped. They prevent a job that finishes between two pages from being listed twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LiveScans(Vec<LiveScan>);
 

@@ -24,7 +24,8 @@ use token::{PageCursor, PageToken};
 
 /// The maximum number of live jobs examined per acquisition of the state lock.
 const LIVE_BUDGET: usize = 2_000;
-/// The maximum number of lock acquisitions per page. A page may therefore be short or empty if few jobs match.
+/// The maximum number of times that the state lock is taken to fill one page of a job listing. A page may therefore be
+/// short or empty if few jobs match.
 const LIVE_SCANS_MAX: usize = 50;
 /// The maximum number of finished jobs examined per page.
 pub(crate) const HISTORY_BUDGET: usize = 10_000;
@@ -248,7 +249,7 @@ pub(crate) fn final_states(mut states: Vec<JobState>) -> Vec<JobState> {
     states
 }
 
-/// Asserts, for the fuzzer, that an accepted token is formatted back to the same text, apart from letter case.
+/// Asserts, for the fuzzer, that a page token that parses is formatted back to the same text, apart from letter case.
 #[cfg(any(test, fuzzing))]
 pub(crate) fn assert_token_round_trips(text: &str) {
     const QUERY: u64 = 7;
@@ -257,7 +258,7 @@ pub(crate) fn assert_token_round_trips(text: &str) {
     }
 }
 
-/// Returns a token that [`assert_token_round_trips`] accepts.
+/// Returns a valid page token for [`assert_token_round_trips`].
 #[cfg(test)]
 pub(crate) fn some_token() -> String {
     token::text(7, &PageCursor::Ended(token::BEGIN).into())

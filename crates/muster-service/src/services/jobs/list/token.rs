@@ -13,24 +13,26 @@ use crate::errors::Reason;
 use crate::errors::Violation;
 
 const VERSION: u8 = 2;
-/// The number of hexadecimal digits in the fixed part of a token, and in each scan.
+/// The number of hexadecimal digits in the fixed part of a page token. Each recorded scan of the live jobs adds
+/// `SCAN_LENGTH` digits.
 const LENGTH: usize = 52;
 const SCAN_LENGTH: usize = 48;
 
-/// The position at which the next page starts.
+/// A decoded page token of a job listing: the position at which the next page starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PageToken {
     pub(crate) cursor: PageCursor,
-    /// The scans of the live jobs so far.
+    /// The ranges of live jobs that earlier pages covered, so that a job that has finished since is not listed again.
     pub(crate) scans: LiveScans,
 }
 
-/// The position in a [`PageToken`].
+/// The position in a [`PageToken`]. A listing returns the live jobs first, then the finished jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PageCursor {
-    /// Among the live jobs, continuing with the jobs accepted before this one. `None` is the start of the list.
+    /// The listing continues with the live jobs that were accepted before this position. `None` is the start of the
+    /// list.
     Live(Option<Acceptance>),
-    /// Among the finished jobs, after this cursor.
+    /// The listing continues with the finished jobs after this cursor.
     Ended(HistoryCursor),
 }
 
@@ -53,8 +55,8 @@ pub(crate) const BEGIN: HistoryCursor = HistoryCursor {
     sequence: u64::MAX,
 };
 
-/// Hashes a query, so that its tokens cannot be used with another query. The hash need not be secret, because a token
-/// reveals nothing that the query itself would not.
+/// Hashes the tenant and filter of a job listing, so that its page tokens cannot be used with another query. The hash
+/// need not be secret, because a token reveals nothing that the query itself would not.
 pub(crate) fn query(tenant: TenantId, filter: &JobFilter) -> u64 {
     let mut hasher = DefaultHasher::new();
     (tenant, &filter.queue, &filter.kind, &filter.states).hash(&mut hasher);

@@ -1,27 +1,31 @@
-//! Turns statistics per minute into cumulative counters for a bounded set of series.
+//! Turns the job statistics of each minute into cumulative Prometheus counters for a bounded set of series (tenant,
+//! queue and kind).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use muster_core::{Counts, Histogram, Millis, Name, Timestamp};
 
-/// The maximum number of series that have their own labels.
+/// The maximum number of Prometheus series that are exported with their own tenant, queue and kind labels. The rest are
+/// summed under `other`.
 pub(super) const NAMED_MAX: usize = 200;
-/// A series loses its labels after this time without jobs.
+/// After this time without jobs, a Prometheus series is no longer exported with its own labels.
 const IDLE_MAX: Millis = 3_600_000;
-/// A series cannot be displaced for this long, which limits how many series Prometheus has to store.
+/// For this long after a series gets its own labels, a busier series cannot replace it. This limits how many series
+/// Prometheus has to store.
 const TENURE_MIN: Millis = 600_000;
-/// The exported buckets, a subset of [`muster_core::BUCKET_BOUNDS`].
+/// The upper bounds of the histogram buckets that are exported to Prometheus, a subset of
+/// [`muster_core::BUCKET_BOUNDS`].
 pub(super) const BOUNDS: [Millis; 12] = [
     5, 20, 100, 500, 1_000, 5_000, 15_000, 60_000, 300_000, 900_000, 3_600_000, 21_600_000,
 ];
 
-/// A tenant, queue and kind.
+/// The label values of a Prometheus series: tenant, queue and kind.
 pub(super) type Labels = [Name; 3];
-/// The counts of each minute and series.
+/// Job counts and latencies, keyed by the start of the minute and the labels of the series.
 pub(super) type Minutes = BTreeMap<(Timestamp, Labels), Totals>;
 
-/// Returns the labels of the series that sums all others.
+/// Returns the labels of the catch-all series, which sums the series that are not exported individually.
 pub(super) fn other() -> Labels {
     ["other"; 3].map(Name::from)
 }
@@ -39,13 +43,13 @@ fn buckets(histogram: &Histogram) -> Buckets {
     buckets
 }
 
-/// The exported counters of one series.
+/// The Prometheus counters and latency histograms of one combination of tenant, queue and kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Totals {
     pub enqueued: u64,
     pub started: u64,
     pub failed: u64,
-    /// Succeeded, dead, cancelled and expired jobs.
+    /// The numbers of succeeded, dead, cancelled and expired jobs, in that order.
     pub finished: [u64; 4],
     pub wait: Buckets,
     pub run: Buckets,
@@ -78,7 +82,7 @@ impl Totals {
         *self = self.combine(other, u64::saturating_add);
     }
 
-    /// Returns the number of counted events, by which series are ranked.
+    /// Returns the sum of the job and attempt counters, which is used to choose the busiest series for export.
     pub(super) fn activity(&self) -> u64 {
         self.enqueued + self.started + self.failed + self.finished.iter().sum::<u64>()
     }
@@ -89,18 +93,19 @@ struct Named {
     totals: Totals,
     since: Timestamp,
     active_at: Timestamp,
-    /// Whether the series has been exported.
+    /// Whether a scrape has already included this series. The first scrape reports 0.
     is_published: bool,
 }
 
-/// The counters of one term of leadership.
+/// The cumulative job counters that the leader exports to Prometheus. They restart with each term of leadership.
 #[derive(Debug, Default)]
 pub(super) struct Counters {
     named: BTreeMap<Labels, Named>,
     other: Totals,
-    /// The counts of recent minutes that the counters already include.
+    /// The statistics of recent minutes that have already been added to the counters, so that the next scrape adds only
+    /// the increase.
     seen: Minutes,
-    /// Like `seen`, but summed over all series.
+    /// The statistics of each recent minute that have already been added to the counters, summed over all series.
     seen_sums: BTreeMap<Timestamp, Totals>,
 }
 
@@ -109,7 +114,8 @@ impl Counters {
         self.named.contains_key(labels)
     }
 
-    /// Chooses the series that have their own labels. `sizes` has the live jobs plus the recent activity of each series that has any.
+    /// Chooses the series that are exported with their own labels instead of being summed under `other`, preferring the
+    /// largest. `sizes` has the live jobs plus the recent activity of each series that has any.
     pub(super) fn select(&mut self, sizes: &BTreeMap<Labels, u64>, now: Timestamp) {
         self.named.retain(|labels, named| {
             if sizes.contains_key(labels) {
@@ -144,9 +150,11 @@ impl Counters {
         }
     }
 
-    /// Adds the growth of `minutes` since the previous call. Later calls must not include minutes before `keep_from`.
+    /// Adds to the counters the amount by which the statistics in `minutes` have grown since the previous call. Later
+    /// calls must not include minutes before `keep_from`.
     ///
-    /// A minute's summary can stop naming a series, so `other` gets the growth of the sum that the named series do not account for.
+    /// A series can drop out of a minute's summary, so `other` gets the part of the total growth that the individually
+    /// exported series do not account for.
     pub(super) fn count(&mut self, minutes: Minutes, keep_from: Timestamp) {
         let (mut named_growth, mut all_growth) = (Totals::default(), Totals::default());
         let mut sums: BTreeMap<Timestamp, Totals> = BTreeMap::new();

@@ -7,7 +7,7 @@ use muster_core::{LaneLoad, Millis, Name, Timestamp};
 use super::counters::{BOUNDS, Buckets, Labels, Totals};
 use super::text::Exposition;
 
-/// The live jobs of one series.
+/// The live job counts and the longest wait of one Prometheus series (tenant, queue and kind).
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Depth {
     available: u64,
@@ -32,7 +32,7 @@ impl Depth {
     }
 }
 
-/// The streaming workers of the cluster.
+/// The numbers of streaming workers in the cluster and of their slots, for Prometheus.
 #[derive(Debug, Default)]
 pub(super) struct Workers {
     pub connected: u64,
@@ -41,11 +41,11 @@ pub(super) struct Workers {
     pub free_slots: u64,
 }
 
-/// The values of one scrape.
+/// The cluster-wide metric values that the leader returns for one Prometheus scrape.
 #[derive(Debug)]
 pub(super) struct Snapshot {
     pub series: Vec<(Labels, Depth, Totals)>,
-    /// The advised workers and slots, by tenant and queue.
+    /// The recommended numbers of workers and slots for autoscaling, by tenant and queue.
     pub advice: BTreeMap<[Name; 2], (u32, u32)>,
     /// The firing alerts, by tenant and rule.
     pub alerts: BTreeMap<[Name; 2], usize>,
@@ -90,7 +90,7 @@ impl Snapshot {
         text.finish()
     }
 
-    /// Adds one sample per series to the current family.
+    /// Writes one sample for each combination of tenant, queue and kind to the current metric family of `text`.
     fn each(&self, text: &mut Exposition, extra: Option<(&str, &str)>, value: impl Fn(&Depth, &Totals) -> u64) {
         for (labels, depth, totals) in &self.series {
             text.sample(&pairs(labels, extra), value(depth, totals));

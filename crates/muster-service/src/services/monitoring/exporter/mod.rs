@@ -26,15 +26,17 @@ use crate::WEBHOOK_LABEL;
 use crate::api::{Api, WeakApi};
 use crate::errors::Error;
 
-/// Scrapes within this time share one result.
+/// Prometheus scrapes within this time share one computation of the cluster's metrics.
 const CACHE_FOR: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest period that one scrape reads. If scrapes are further apart, the counters omit older events.
+/// The longest period of past statistics that one Prometheus scrape reads. If scrapes are further apart, the counters
+/// omit older events.
 const CATCH_UP_MAX: Millis = 3_600_000;
 /// The maximum number of tenants or alert rules examined per acquisition of the state lock.
 const ROWS_PER_LOCK: usize = 2_000;
 
-/// Supplies one node's scrape-time metrics. It does not keep the node running.
+/// Supplies the Prometheus metrics that a node computes when it is scraped. It holds a weak reference, so it does not
+/// keep the node running.
 #[derive(Clone)]
 pub struct Exporter {
     api: Arc<WeakApi>,
@@ -43,9 +45,10 @@ pub struct Exporter {
 
 struct Leadership {
     term: u64,
-    /// `None` until the first scrape.
+    /// The job counters exported during this term, or `None` until the first Prometheus scrape.
     counters: Option<Counters>,
-    /// The start of the oldest minute that may still grow.
+    /// The time from which the next scrape reads statistics: the start of the oldest minute whose counts may still
+    /// increase.
     read_from: Timestamp,
     cached: Option<(Instant, String)>,
 }

@@ -10,7 +10,7 @@ pub struct Exposition {
 }
 
 impl Exposition {
-    /// Starts a family, to which the following samples belong.
+    /// Starts a metric family by writing its `HELP` and `TYPE` lines. The following samples belong to it.
     pub fn family(&mut self, name: &'static str, kind: &str, help: &str) -> &mut Self {
         self.family = name;
         let _ = writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}");

@@ -1,9 +1,11 @@
-//! Calculates the slots that keep the wait under a target.
+//! Calculates how many worker slots keep the time that jobs wait to start under a target.
 //!
-//! By Little's law, arrivals keep `rate × run time` jobs running. The square root of that number is added for random bursts, and enough
-//! further slots to work off the backlog in time. Limits then cap the result, because workers beyond a limit would be idle.
+//! By Little's law, arrivals keep `rate × run time` jobs running. The square root of that number is added for random
+//! bursts, and enough further slots to work off the backlog in time. Limits then cap the result, because workers beyond
+//! a limit would be idle.
 //!
-//! The mean run time comes from finished attempts, so it is too low during a slowdown. Slow attempts and overdue jobs therefore set a minimum.
+//! The mean run time comes from finished attempts, so it is too low during a slowdown. Slow attempts and overdue jobs
+//! therefore set a minimum.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +20,7 @@ fn seconds(millis: Millis) -> f64 {
 }
 
 impl Demand {
-    /// Returns the number of jobs that should run concurrently if no limit applied.
+    /// Returns how many of these jobs should run concurrently to keep their wait under `target`, if no limit applied.
     fn wanted(&self, target: Millis, headroom: f64) -> f64 {
         let (running, available) = (self.lane.running as f64, self.lane.available as f64);
         match self.lane.mean_run {
@@ -50,7 +52,8 @@ impl Demand {
     }
 }
 
-/// Returns the slots that are needed, and whether a pause or a limit reduced them.
+/// Returns the number of worker slots that keeps the wait of all `demands` under `target`, and whether a pause or a
+/// limit reduced that number.
 fn needed_slots(demands: &[Demand], target: Millis) -> (f64, bool) {
     let busy = |demand: &Demand| demand.arrival_rate * seconds(demand.lane.mean_run.unwrap_or(0));
     let headroom = 1.0 + 1.0 / demands.iter().map(busy).sum::<f64>().max(1.0).sqrt();
@@ -83,8 +86,8 @@ fn needed_slots(demands: &[Demand], target: Millis) -> (f64, bool) {
     (slots, limited)
 }
 
-/// Returns the advice for workers that serve all of `demands`. If `given_slots` is 0, the connected workers determine
-/// the slots per worker.
+/// Returns the recommended numbers of workers and slots for a worker pool that serves all of `demands`. If
+/// `given_slots` is 0, the connected workers determine the slots per worker.
 pub(super) fn advise(demands: &[Demand], target: Millis, given_slots: u32) -> v1::GetScalingAdviceResponse {
     let lanes = || demands.iter().map(|demand| &demand.lane);
     let busiest = lanes().max_by_key(|lane| (lane.served, lane.available + lane.running));

@@ -1,12 +1,14 @@
-//! Determines what each lane needs from its workers: whether its jobs can start, how fast they arrive and how long they have waited.
+//! Gathers the inputs to scaling advice for each lane (jobs with the same routing and limits): whether its jobs can
+//! start, how fast they arrive and how long they have waited.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_core::{Counts, LaneLimit, LaneLoad, Millis, Name, TenantId, Timestamp};
 
-/// The shortest time over which a rate is measured.
+/// The shortest period over which the arrival rate of jobs is averaged.
 const MEASURED_MIN: Millis = 10_000;
-/// How long an autoscaler may take to provide the first worker. After that, the workers that it starts probably cannot run the jobs.
+/// How long an autoscaler may take to provide the first worker. If jobs wait longer without a worker, the workers that
+/// it starts probably cannot run them.
 const STARTUP_MAX: Millis = 600_000;
 
 pub(in crate::services::monitoring) type SeriesKey = (TenantId, Name, Name);
@@ -15,7 +17,7 @@ pub(super) fn series_of(lane: &LaneLoad) -> SeriesKey {
     (lane.tenant, lane.queue.clone(), lane.kind.clone())
 }
 
-/// The activity of a series during the last `length` milliseconds.
+/// The job counts of one tenant, queue and kind during the last `length` milliseconds.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Window {
     pub(super) counts: Counts,
@@ -33,48 +35,49 @@ impl Window {
     }
 }
 
-/// The inputs to the advice other than the loads of the lanes.
+/// The measurements that scaling advice uses in addition to the current job counts.
 #[derive(Debug, Default)]
 pub(super) struct Observations {
-    /// The activity of each series since the start of the previous minute, and since the start of the current minute.
+    /// The job counts of each tenant, queue and kind since the start of the previous minute, and since the start of the
+    /// current minute.
     pub(super) activity: BTreeMap<SeriesKey, [Window; 2]>,
-    /// By lane, the running attempts that started more than half of the target wait ago.
+    /// The number of running attempts that started more than half of the target wait ago, keyed by `LaneLoad::number`.
     pub(super) slow: BTreeMap<u32, u64>,
-    /// For each series with a backlog that no worker accepts, whether a worker handles its queue and kind.
+    /// For each tenant, queue and kind with available jobs that no worker accepts, whether any connected worker handles
+    /// that queue and kind.
     pub(super) has_worker: BTreeMap<SeriesKey, bool>,
-    /// The replicated time.
+    /// The current time on the cluster's clock, against which the waits of jobs are measured.
     pub(super) clock: Timestamp,
 }
 
-/// Whether more workers would start a lane's jobs.
+/// Whether adding workers would start the jobs of a lane (a tenant's jobs with the same routing and limits).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Prospect {
     Startable,
-    /// A pause or a limit stops all of the lane's jobs.
+    /// A pause or a limit prevents all of these jobs from starting, so more workers would not help.
     Stopped,
-    /// The workers for the lane's queue and kind do not accept its jobs.
+    /// Workers for the jobs' queue and kind are connected, but none of them accepts these jobs.
     Unroutable,
-    /// No worker for the lane's queue and kind is connected, and only starting one can show whether it accepts the
-    /// jobs.
+    /// No worker for the jobs' queue and kind is connected, and only starting one can show whether it accepts the jobs.
     Unproven,
 }
 
-/// A lane with its share of the observations.
+/// The inputs to scaling advice for one lane (a tenant's jobs with the same routing and limits).
 #[derive(Clone, Debug)]
 pub(in crate::services::monitoring) struct Demand {
     pub(in crate::services::monitoring) lane: LaneLoad,
     pub(super) prospect: Prospect,
     /// The arrival rate, in attempts per second.
     pub(super) arrival_rate: f64,
-    /// The running attempts that started more than half of the target wait ago.
+    /// The number of running attempts that started more than half of the target wait ago.
     pub(super) slow: u64,
     /// How long the oldest available job has waited.
     pub(super) wait: Millis,
 }
 
 impl Observations {
-    /// Returns the demand of each lane, and of each series whose workers are between two jobs. Every lane must have an available or
-    /// running job.
+    /// Returns the inputs to scaling advice for each of `lanes`, and for each tenant, queue and kind that ran jobs
+    /// recently but has none right now. Every lane must have an available or running job.
     pub(super) fn demands(&self, lanes: Vec<LaneLoad>) -> Vec<Demand> {
         let mut demands: Vec<Demand> = lanes.into_iter().map(|lane| self.demand(lane)).collect();
         let routable = |demand: &&Demand| matches!(demand.prospect, Prospect::Startable | Prospect::Stopped);
@@ -131,8 +134,8 @@ impl Observations {
     }
 }
 
-/// Returns a placeholder lane for a series that ran jobs recently but has none at the moment, which is common when jobs
-/// are short.
+/// Returns an empty `LaneLoad` for a tenant, queue and kind that ran jobs recently but has none at the moment, so that
+/// scaling advice still counts its arrivals. This is common when jobs are short.
 fn idle_lane((tenant, queue, kind): SeriesKey, counts: &Counts) -> Option<LaneLoad> {
     Some(LaneLoad {
         number: u32::MAX,

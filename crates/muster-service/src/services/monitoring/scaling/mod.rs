@@ -1,4 +1,4 @@
-//! `GetScalingAdvice`: the number of workers that keeps the wait under a target.
+//! `GetScalingAdvice`: the number of workers that keeps the time that jobs wait to start under a target.
 
 mod advice;
 mod demand;
@@ -26,7 +26,8 @@ const TARGET_MAX: Millis = 24 * 3_600_000;
 const SLOTS_MAX: u32 = 100_000;
 /// The maximum number of running attempts examined per acquisition of the state lock.
 const ATTEMPTS_PER_LOCK: usize = 5_000;
-/// The maximum number of series compared with all worker classes per acquisition of the state lock.
+/// The maximum number of combinations of tenant, queue and kind that are matched against the connected workers per
+/// acquisition of the state lock.
 const SERIES_PER_LOCK: usize = 16;
 
 impl Api {
@@ -56,7 +57,8 @@ impl Api {
         Ok(advise(&demands, target, given_slots))
     }
 
-    /// Returns the demand of the selected jobs, whose lanes are `lanes`.
+    /// Gathers the inputs to scaling advice, such as arrival rates and slow attempts, for the selected jobs. `lanes`
+    /// has their current counts.
     pub(super) async fn demands(
         &self,
         selection: &Selection,
@@ -104,7 +106,8 @@ impl Api {
         self.fold_stats(source, deadline, BTreeMap::new(), add).await
     }
 
-    /// For each series with a backlog that no worker accepts, returns whether a worker handles its queue and kind.
+    /// For each tenant, queue and kind with available jobs that no worker accepts, returns whether any connected worker
+    /// handles that queue and kind.
     async fn find_workers(&self, lanes: &[LaneLoad], deadline: Instant) -> Result<BTreeMap<SeriesKey, bool>, Error> {
         let unserved = lanes.iter().filter(|lane| !lane.served && lane.available > 0);
         let unserved: BTreeMap<SeriesKey, u32> = unserved.map(|lane| (series_of(lane), lane.number)).collect();
@@ -121,7 +124,8 @@ impl Api {
         Ok(found)
     }
 
-    /// Counts, by lane, the running attempts that started before the replicated time `before`.
+    /// Counts the running attempts that started before `before` on the cluster's clock. The result is keyed by
+    /// `LaneLoad::number`.
     async fn count_attempts_since(&self, before: Timestamp, deadline: Instant) -> Result<BTreeMap<u32, u64>, Error> {
         let (mut counts, mut position) = (BTreeMap::new(), Some(0));
         while let Some(from) = position {
@@ -136,7 +140,7 @@ impl Api {
     }
 }
 
-/// Lets `apply` take the lock between two pages.
+/// Yields between two pages of a scan, so that the state machine can take its lock. Fails after the deadline.
 async fn pause(deadline: Instant) -> Result<(), Error> {
     if Instant::now() >= deadline {
         return Err(Error::DeadlinePassed("timed out examining the workers"));
@@ -145,7 +149,7 @@ async fn pause(deadline: Instant) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the workers and slots that `demands` need for the default target.
+/// Returns the numbers of workers and slots that `demands` need to keep their wait under the default target.
 pub(super) fn default_advice(demands: &[Demand]) -> (u32, u32) {
     let response = advise(demands, TARGET_DEFAULT, 0);
     (response.workers(), response.slots())

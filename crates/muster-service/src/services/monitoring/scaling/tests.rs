@@ -56,7 +56,8 @@ fn unserved(lane: LaneLoad) -> LaneLoad {
     LaneLoad { served: false, ..lane }
 }
 
-/// Observes a minute in which jobs were enqueued and started at these rates per second, and ran for 50 ms.
+/// Returns the observations of one minute in which jobs were enqueued and started at these rates per second, and ran
+/// for 50 ms each.
 fn activity(enqueued: u64, started: u64) -> Observations {
     let counts = Counts {
         enqueued: 60 * enqueued,
