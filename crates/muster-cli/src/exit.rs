@@ -1,4 +1,4 @@
-//! Exit codes. They are stable, so scripts can rely on them.
+//! The exit codes of the `muster` command line. They are stable, so scripts can rely on them.
 
 /// The command succeeded.
 pub const OK: u8 = 0;
@@ -12,7 +12,8 @@ pub const NOT_FOUND: u8 = 3;
 pub const UNAVAILABLE: u8 = 4;
 /// The outcome is unknown because the call timed out, or the result could not be written. Retrying with the same id is safe.
 pub const UNKNOWN: u8 = 5;
-/// The awaited job finished without succeeding.
+/// The job that the command waited for finished without succeeding.
 pub const NOT_SUCCEEDED: u8 = 6;
-/// The awaited job was accepted, but was not seen to finish before the timeout. It must not be enqueued again.
+/// The job that the command waited for was accepted, but was not seen to finish before the timeout. It must not be
+/// enqueued again.
 pub const NOT_ENDED: u8 = 7;

@@ -16,9 +16,10 @@ pub(crate) struct Failure {
     hint: Option<String>,
     /// The job that the failure concerns.
     job: Option<JobId>,
-    /// Whether that job had been accepted before the failure.
+    /// Whether the cluster had accepted the command's job before the failure, for example if only waiting for the job
+    /// failed.
     accepted: bool,
-    /// The reason for scripts, if the failure was not reported by the cluster.
+    /// A machine-readable error reason for the JSON output, if the failure was not reported by the cluster.
     reason: Option<&'static str>,
 }
 
@@ -32,11 +33,11 @@ enum Cause {
         message: String,
         exit_code: u8,
     },
-    /// The change was started but did not take effect.
+    /// The command started a change in the cluster, but the change did not take effect.
     NotApplied(String),
 }
 
-/// The hint for nodes whose certificate authority is not trusted.
+/// The hint that an error shows when the client does not trust the certificate authority of the nodes.
 const UNTRUSTED_CA_HINT: &str =
     "pass the cluster's ca.pem with --ca FILE, or save it with muster context set NAME --ca FILE";
 
@@ -76,13 +77,13 @@ impl Failure {
         }
     }
 
-    /// Sets the hint for any cause.
+    /// Sets the advice that is printed after the error message, replacing the default hint for the cause.
     pub(crate) fn with_hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
     }
 
-    /// Sets the reason that scripts see.
+    /// Sets the machine-readable `reason` of the error's JSON output.
     pub(crate) fn with_reason(mut self, reason: &'static str) -> Self {
         self.reason = Some(reason);
         self
@@ -94,13 +95,15 @@ impl Failure {
         self
     }
 
-    /// Records that the job was accepted, regardless of the later failure.
+    /// Records that the cluster accepted job `id` before the command failed, so that the exit code does not suggest
+    /// enqueueing it again.
     pub(crate) fn accepted(mut self, id: JobId) -> Self {
         self.accepted = true;
         self.with_job(id)
     }
 
-    /// Sets the hint for an unreachable cluster, unless the cause is an untrusted certificate, which has its own hint.
+    /// Sets the advice to print if the call failed because the cluster is unreachable. An untrusted certificate keeps
+    /// its own hint.
     pub(crate) fn if_unreachable(mut self, hint: impl Into<String>) -> Self {
         let is_unreachable = self.call().and_then(Error::code) == Some(Code::Unavailable);
         if is_unreachable && self.default_hint() != Some(UNTRUSTED_CA_HINT) {
@@ -109,7 +112,7 @@ impl Failure {
         self
     }
 
-    /// Sets the hint for an unknown outcome.
+    /// Sets the advice to print if it is unknown whether the failed call took effect.
     pub(crate) fn if_unknown(mut self, hint: impl Into<String>) -> Self {
         if self.call().is_some_and(Error::is_unknown) {
             self.hint = Some(hint.into());
@@ -157,7 +160,7 @@ impl Failure {
         }
     }
 
-    /// Returns the state of the awaited job, if it is known.
+    /// Returns the state of the job that the command waited for, if the error reports it.
     fn state(&self) -> Option<JobState> {
         match self.call()? {
             Error::JobEnded { state, .. } | Error::StillLive { state, .. } => Some(*state),
@@ -165,7 +168,7 @@ impl Failure {
         }
     }
 
-    /// Returns a stable identifier for the cause.
+    /// Returns a stable, machine-readable identifier for the cause of the failure, such as `JOB_NOT_SUCCEEDED`.
     fn reason(&self) -> Option<&str> {
         if self.reason.is_some() {
             return self.reason;
@@ -177,7 +180,7 @@ impl Failure {
         }
     }
 
-    /// Returns the cause, without the action and the hint.
+    /// Returns the text that describes the cause of the failure, without the failed action and the hint.
     pub(crate) fn message(&self) -> String {
         match &self.cause {
             Cause::Call(error) => match &**error {
@@ -202,7 +205,8 @@ impl Failure {
         self.default_hint().map(str::to_owned)
     }
 
-    /// Returns the default hint for the cause.
+    /// Returns advice for the user based on the call's error reason or status code. It is printed if the command sets
+    /// no hint of its own.
     fn default_hint(&self) -> Option<&'static str> {
         let error = self.call()?;
         if error.is_unknown() {
@@ -297,7 +301,7 @@ pub fn report_usage(error: &clap::Error) -> u8 {
             .any(|pair| (pair[0] == "-o" || pair[0] == "--output") && pair[1] == "json");
     let text = error.to_string();
     if !error.use_stderr() {
-        // Help and version are Muster's own text. A reader that has exited is not an error.
+        // Clap reports `--help` and `--version` as errors. Print that text, and ignore a closed pipe.
         let _ = error.print();
         return exit::OK;
     }

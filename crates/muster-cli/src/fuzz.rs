@@ -28,7 +28,7 @@ fn workflow_file(bytes: &[u8]) {
     }
 }
 
-/// Fuzzes the value parsers. The first byte selects the parser.
+/// Fuzzes the parsers of command-line values, such as durations, rates and sizes. The first byte selects the parser.
 fn values(bytes: &[u8]) {
     let Some((choice, rest)) = bytes.split_first() else {
         return;

@@ -39,7 +39,7 @@ struct Instruction {
     repeat: Option<usize>,
 }
 
-/// One line of the producer's input.
+/// A job that the conformance suite asks this program to enqueue, read from one line of standard input.
 #[derive(Deserialize)]
 struct Request {
     number: u64,
@@ -57,7 +57,8 @@ fn emit(event: Value) {
     println!("{event}");
 }
 
-/// Prints `ended` on drop, because the worker drops a handler whose lease is lost.
+/// Reports the end of a job's handler to the conformance suite by printing an `ended` event. It prints on drop, because
+/// the worker drops a handler whose lease is lost.
 struct Ended(Context);
 
 impl Drop for Ended {

@@ -42,7 +42,7 @@ pub struct AuditRecord {
     pub request: String,
     /// The request ID, which identifies retries of the call.
     pub request_id: String,
-    /// Index of the log entry that created the record.
+    /// Index of the Raft log entry that created the audit record.
     pub log_index: u64,
     /// Hexadecimal hash of this record and the previous record's hash.
     pub hash: String,
@@ -97,7 +97,7 @@ pub struct AuditSearch {
     pub oldest_first: bool,
     /// Maximum number of records per page, from 1 to 1,000. 0 means 100.
     pub page_size: u32,
-    /// The [`AuditPage::next`] cursor from the previous page.
+    /// The cursor from [`AuditPage::next`] of the previous page, or 0 for the first page.
     pub after: u64,
 }
 
@@ -114,9 +114,9 @@ pub struct AuditPage {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AuditInfo {
-    /// Number of the oldest stored record. If the log is empty, this is `last + 1`.
+    /// Sequence number of the oldest stored audit record. If the log is empty, this is `last + 1`.
     pub first: u64,
-    /// Number of the newest record.
+    /// Sequence number of the newest audit record.
     pub last: u64,
     /// Hash of the newest record.
     pub hash: String,
@@ -144,13 +144,13 @@ impl From<v1::Audit> for AuditInfo {
 /// The progress of an audit log verification.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditChecked {
-    /// Number of the last record that was verified.
+    /// Sequence number of the last audit record that was verified.
     pub number: u64,
     /// Hash of the last record that was verified.
     pub hash: String,
     /// True if more records remain to be verified.
     pub more: bool,
-    /// Describes the problem with the record after `number`. Empty if no problem was found.
+    /// Describes why the record after `number` failed verification. Empty if no problem was found.
     pub fault: String,
 }
 

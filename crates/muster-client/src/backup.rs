@@ -15,9 +15,9 @@ use crate::jobs::views::time;
 pub struct BackupProgress {
     /// Human-readable description of the current step.
     pub step: String,
-    /// Number of bytes processed in this step.
+    /// Number of bytes processed so far in the current step of the backup.
     pub done: u64,
-    /// Total number of bytes in this step, or 0 if unknown.
+    /// Total number of bytes that the current step of the backup will process, or 0 if unknown.
     pub total: u64,
 }
 
@@ -34,9 +34,9 @@ pub struct BackupInfo {
     pub files: u64,
     /// Total size of the files in bytes.
     pub bytes: u64,
-    /// Number of files that were not already in the backup location.
+    /// Number of files that had to be uploaded, because they were not already in the backup location.
     pub new_files: u64,
-    /// Total size of the new files in bytes.
+    /// Total size in bytes of the files that this backup had to upload.
     pub new_bytes: u64,
     /// Number of live jobs in the backup.
     pub live_jobs: u64,
@@ -75,24 +75,24 @@ pub struct BackupStatus {
     pub error: Option<String>,
     /// Time between scheduled backups. `None` if backups are created only on request.
     pub interval: Option<Duration>,
-    /// Status of log archiving. `None` if the log is not archived.
+    /// Status of the continuous upload of the Raft log to the backup location. `None` if the log is not archived.
     pub archive: Option<ArchiveInfo>,
 }
 
-/// The status of log archiving.
+/// The status of log archiving, which continuously uploads the Raft log to the backup location.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveInfo {
     /// True if the responding node is the leader and is therefore archiving the log.
     pub active: bool,
-    /// Index of the last entry that is known to be archived.
+    /// Index of the last Raft log entry that is known to be archived.
     pub archived_index: u64,
-    /// Number of applied entries that have not been archived yet.
+    /// Number of applied Raft log entries that have not been archived yet.
     pub lag_entries: u64,
-    /// How long entries have been waiting to be archived.
+    /// How long Raft log entries have been waiting to be archived.
     pub lag: Duration,
-    /// Time of the most recent upload.
+    /// Time at which log entries were last uploaded to the archive.
     pub last_sent: Option<SystemTime>,
-    /// Number of gaps in the archive since the node started.
+    /// Number of gaps (ranges of log entries that are missing from the archive) since the node started.
     pub gaps: u64,
     /// The error from the last archiving attempt, if it failed.
     pub error: Option<String>,

@@ -15,7 +15,7 @@ use crate::jobs::id::{JobId, id_text};
 use crate::jobs::new_job::NewJob;
 use crate::jobs::views::{rfc3339, time};
 
-/// Number of batches per page.
+/// The number of batches to request per call when listing batches.
 const PAGE: usize = 500;
 /// Initial and maximum polling interval while waiting for a batch.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
@@ -66,8 +66,8 @@ impl Batch {
         self
     }
 
-    /// Sets a job to enqueue once, when the batch is sealed and all of its jobs have succeeded. This may happen only
-    /// after [`Client::retry_batch`].
+    /// Sets a job to enqueue once, when the batch is sealed (marked as fully populated) and all of its jobs have
+    /// succeeded. This may happen only after [`Client::retry_batch`].
     pub fn on_success(mut self, job: NewJob) -> Self {
         self.on_success = Some(job.into());
         self
@@ -91,10 +91,10 @@ impl Batch {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum BatchState {
-    /// The batch is not sealed. Its jobs can already run.
+    /// The batch has not been sealed (marked as fully populated), so more jobs can be added. Its jobs can already run.
     #[default]
     Open,
-    /// The batch is sealed, and some of its jobs or nested batches have not finished.
+    /// The batch is sealed (marked as fully populated), and some of its jobs or nested batches have not finished.
     Running,
     /// The batch was cancelled, and some of its jobs have not finished yet.
     Cancelling,
@@ -177,7 +177,7 @@ pub struct BatchInfo {
     pub on_failure: Option<BatchCallback>,
 }
 
-/// The status of a batch callback.
+/// The status of a batch's callback: a job that is enqueued when the batch succeeds, finishes or has its first failure.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct BatchCallback {

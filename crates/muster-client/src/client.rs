@@ -86,8 +86,8 @@ impl Client {
         ClientBuilder::default()
     }
 
-    /// Returns a client for another tenant that shares this client's connections. Its enqueues are sent in separate
-    /// frames.
+    /// Returns a client for another tenant that shares this client's connections. Its enqueues are batched separately
+    /// from this client's.
     pub fn with_tenant(&self, tenant: impl AsRef<str>) -> Result<Self> {
         Ok(Self {
             shared: Arc::new(Shared {
@@ -158,13 +158,13 @@ pub struct ClientBuilder {
     deadline: Option<Duration>,
     attempt: Duration,
     connect: Duration,
-    /// A custom connector supplied by the application.
+    /// A function supplied by the application that opens connections to nodes, replacing the TCP transport.
     connector: Option<Connector>,
     pub(crate) tls: Tls,
     key: Option<std::result::Result<Key, String>>,
     keyring: Option<Keyring>,
     discovery: bool,
-    /// Whether the key defaults to the `MUSTER_KEY` environment variable.
+    /// Whether the API key is read from the `MUSTER_KEY` environment variable if none is set.
     pub(crate) reads_key_variable: bool,
 }
 
@@ -289,7 +289,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Builds the connector and validates its settings as far as possible without connecting.
+    /// Builds the connector that opens connections to nodes, and validates its TLS settings as far as possible without
+    /// connecting.
     fn connector_to(&self, seeds: &[String]) -> std::result::Result<Connector, String> {
         if let Some(custom) = &self.connector {
             return Ok(custom.clone());

@@ -35,7 +35,7 @@ pub(crate) fn decompress(data: &[u8]) -> io::Result<Bytes> {
     Ok(plain.into())
 }
 
-/// Decodes decrypted payload data into the bytes that the producer supplied.
+/// Decompresses an already decrypted payload if it is compressed, which restores the bytes that the producer supplied.
 #[cfg(feature = "worker")]
 pub(crate) fn decode(data: Bytes, encoding: v1::Encoding) -> io::Result<Bytes> {
     match encoding {

@@ -1,4 +1,4 @@
-//! Dead-job groups and bulk redrives.
+//! Lists dead jobs grouped by error, and runs many of them again as new jobs (a bulk redrive).
 
 use std::time::SystemTime;
 
@@ -38,7 +38,7 @@ pub struct DeadGroup {
     pub common_message: String,
 }
 
-/// A tenant's dead-job groups.
+/// A tenant's dead jobs, grouped by kind and error.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeadGroups {
@@ -95,7 +95,7 @@ impl Client {
     }
 }
 
-/// Describes a bulk redrive. Pass it to [`Client::start_redrive`].
+/// Describes a bulk redrive, which runs many unsuccessful jobs again as new jobs. Pass it to [`Client::start_redrive`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NewRedrive {
     /// Selects the finished jobs to redrive. If no states are given, dead jobs are selected. The pagination fields are
@@ -114,7 +114,7 @@ pub struct NewRedrive {
     pub merge_json: Option<String>,
 }
 
-/// The status of a bulk redrive.
+/// The status of a bulk redrive, which runs many finished jobs again as new jobs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RedriveInfo {
@@ -136,7 +136,7 @@ pub struct RedriveInfo {
     pub group: Option<String>,
     /// Maximum rate of the redrive, if it is limited.
     pub rate: Option<RateLimit>,
-    /// True for a bulk replay. See [`Client::start_replay`].
+    /// True if this is a bulk replay, which can also run jobs again that succeeded. See [`Client::start_replay`].
     pub replay: bool,
     skipped: Vec<SkippedJobs>,
 }
@@ -155,11 +155,11 @@ impl RedriveInfo {
 pub struct SkippedJobs {
     /// The error reason, such as `UNIQUE_CONFLICT`.
     pub reason: String,
-    /// The number of jobs.
+    /// The number of jobs that were skipped for this reason.
     pub jobs: u64,
-    /// ID of the first of these jobs.
+    /// ID of the first job that was skipped for this reason.
     pub job_id: String,
-    /// The error message for that job.
+    /// The error message for the first job that was skipped for this reason.
     pub message: String,
 }
 

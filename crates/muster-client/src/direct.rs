@@ -15,11 +15,13 @@ use crate::error::Result;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Finds a node to send calls to, with the addresses, TLS settings and credentials of a client.
+/// Opens connections to a cluster for the outbox relay, using a client's addresses, TLS settings and credentials but
+/// not its retries.
 pub struct Cluster {
     members: Arc<Members>,
     caller: Caller,
-    /// Rotates the first address to try, so that one faulty node is not chosen repeatedly.
+    /// The number of `connect` calls so far. It rotates the first address to try, so that one faulty node is not chosen
+    /// repeatedly.
     turn: usize,
 }
 

@@ -67,7 +67,7 @@ pub enum Error {
         /// ID of the missing key.
         key: String,
     },
-    /// The awaited job finished without succeeding.
+    /// The job that the caller was waiting for finished without succeeding.
     #[error("job {id} finished as {state}{}", failure.as_ref().map(|f| format!(": {f}")).unwrap_or_default())]
     JobEnded {
         /// ID of the job.
@@ -77,7 +77,7 @@ pub enum Error {
         /// The job's most recent failure, if any.
         failure: Option<JobFailure>,
     },
-    /// The awaited job had not finished when the timeout elapsed.
+    /// The job that the caller was waiting for had not finished when the timeout elapsed.
     #[error("job {id} is still {state}")]
     StillLive {
         /// ID of the job.
@@ -93,8 +93,9 @@ pub enum Error {
 pub struct Reason {
     /// The gRPC status code.
     pub code: Code,
-    /// A stable identifier in UPPER_SNAKE_CASE. It comes either from the cluster (`ErrorInfo.reason`) or from the
-    /// client, such as `NO_NODE_REACHABLE`, `CONNECTION_BROKEN`, `NO_ANSWER` or `CLIENT_STOPPED`.
+    /// A stable, machine-readable identifier of the error, in UPPER_SNAKE_CASE. It comes either from the cluster
+    /// (`ErrorInfo.reason`) or from the client, such as `NO_NODE_REACHABLE`, `CONNECTION_BROKEN`, `NO_ANSWER` or
+    /// `CLIENT_STOPPED`.
     pub reason: String,
     /// Human-readable description of the error.
     pub message: String,
@@ -169,7 +170,8 @@ pub(crate) enum Attempt {
 }
 
 impl Attempt {
-    /// Classifies a gRPC status. Only a status that the cluster generated is trusted to report the outcome of a call.
+    /// Classifies the gRPC status of a failed attempt by whether the call may have taken effect and can be retried.
+    /// Only a status that the cluster generated is trusted to report the outcome of a call.
     pub(crate) fn from_status(status: &Status) -> Self {
         let details = status.get_error_details();
         let Some(info) = details.error_info().filter(|info| info.domain == DOMAIN) else {
@@ -243,7 +245,7 @@ impl Attempt {
         })
     }
 
-    /// Classifies an error that the cluster reported.
+    /// Classifies an error that the cluster reported as final, as retryable, or as leaving the call's outcome unknown.
     fn classify(reason: Reason) -> Self {
         match reason.code {
             Code::DeadlineExceeded => Self::Unanswered(reason),
@@ -254,7 +256,7 @@ impl Attempt {
     }
 }
 
-/// Returns the reason for a request to which the node at `address` did not respond within `time`.
+/// Returns the error details for a request to which the node at `address` did not respond within `time`.
 pub(crate) fn no_response(time: Duration, address: &str) -> Reason {
     let message = format!("{address} did not respond within {time:?}");
     local(Code::DeadlineExceeded, "NO_ANSWER", message)
@@ -293,7 +295,7 @@ pub(crate) fn with_cause(text: &str, error: &(dyn std::error::Error + 'static)) 
     }
 }
 
-/// Creates a reason for an error that the client itself detected.
+/// Creates the details of an error that the client itself detected, rather than received from the cluster.
 pub(crate) fn local(code: Code, reason: &str, message: impl Into<String>) -> Reason {
     Reason {
         code,
@@ -318,8 +320,8 @@ pub(crate) fn final_error(reason: Reason, maybe_done: bool) -> Error {
     }
 }
 
-/// Describes an unknown outcome. A rejection of the last attempt claims that nothing was done, but that does not cover
-/// the earlier attempt that received no response, so the text mentions both.
+/// Formats the message of a call whose outcome is unknown. A rejection of the last attempt claims that nothing was
+/// done, but that does not cover the earlier attempt that received no response, so the text mentions both.
 fn describe_unknown(last: &Reason) -> String {
     let rejected = matches!(last.code, Code::Unavailable | Code::ResourceExhausted);
     if rejected && !last.reason.starts_with("CONNECTION_") {

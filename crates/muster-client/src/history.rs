@@ -63,7 +63,7 @@ impl Retention {
     }
 }
 
-/// The cluster-wide settings and status of the job history.
+/// The cluster-wide retention settings and the size of the history, which stores finished jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HistoryInfo {
@@ -75,8 +75,8 @@ pub struct HistoryInfo {
     pub disk_percent: u32,
     /// Maximum size of the history on each node, in bytes. 0 disables this limit.
     pub bytes_max: u64,
-    /// Time at which automatic deletion was suspended because the cluster was restored. Calling [`Client::set_history`]
-    /// resumes it, even if no setting changes.
+    /// Time at which the automatic deletion of old finished jobs was suspended because the cluster was restored.
+    /// Calling [`Client::set_history`] resumes it, even if no setting changes.
     pub stopped_at: Option<SystemTime>,
     /// Approximate size of the history on the responding node, in bytes.
     pub bytes: u64,
@@ -94,14 +94,15 @@ impl From<v1::History> for HistoryInfo {
     }
 }
 
-/// Changes to the history settings. Fields that are `None` are left unchanged.
+/// Changes to the cluster-wide retention rules and size limits for finished jobs. Fields that are `None` are left
+/// unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HistoryChange {
     /// Replaces all of the cluster-wide retention rules.
     pub retention: Option<Vec<Retention>>,
-    /// New value for [`HistoryInfo::disk_percent`], from 0 to 90.
+    /// New size limit for finished jobs as a percentage of the disk, from 0 to 90. See [`HistoryInfo::disk_percent`].
     pub disk_percent: Option<u32>,
-    /// New value for [`HistoryInfo::bytes_max`].
+    /// New size limit for finished jobs on each node, in bytes. See [`HistoryInfo::bytes_max`].
     pub bytes_max: Option<u64>,
 }
 
@@ -123,7 +124,8 @@ pub struct JobSearch {
     pub tag: Option<String>,
     /// Selects jobs that have this correlation ID.
     pub correlation_id: Option<String>,
-    /// Selects the dead jobs in this group that have not been redriven. See [`crate::DeadGroup`].
+    /// Selects the jobs that have not been redriven in this group of dead jobs with the same kind and error. See
+    /// [`crate::DeadGroup`].
     pub group: Option<String>,
     /// Excludes jobs that have been redriven.
     pub not_redriven: bool,
@@ -133,7 +135,7 @@ pub struct JobSearch {
     pub batch: Option<JobId>,
     /// Selects jobs that were created by this job.
     pub parent: Option<JobId>,
-    /// Selects jobs that have this origin.
+    /// Selects jobs by how they were created, for example through the API or by a schedule.
     pub origin: Option<Origin>,
     /// Maximum number of jobs per page, from 1 to 1,000. 0 means 100.
     pub page_size: u32,
@@ -215,7 +217,8 @@ impl JobSearch {
     }
 }
 
-/// Rejects a condition that the call cannot send. Ignoring it would select more jobs than the caller intended.
+/// Returns an error if the caller set a search filter that the RPC does not support. Ignoring the filter would select
+/// more jobs than the caller intended.
 fn reject_if_set(field: &'static str, is_set: bool) -> Result<()> {
     if !is_set {
         return Ok(());

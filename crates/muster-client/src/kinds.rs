@@ -1,4 +1,4 @@
-//! Job kinds and unroutable jobs.
+//! Listing and pausing job kinds, and listing the jobs that no connected worker accepts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::error::Result;
 use crate::jobs::explain::WorkerMatch;
 use crate::queues::defaults::JobDefaults;
 
-/// Number of kinds per page.
+/// The number of job kinds to request per call when listing them.
 const PAGE: u32 = 1_000;
 
 /// The status and settings of a job kind within a tenant.
@@ -53,7 +53,8 @@ pub struct UnroutableJobs {
     pub jobs: u64,
     /// How long the oldest job in the group has been waiting.
     pub oldest_wait: Duration,
-    /// Shows which requirement the connected workers do not meet.
+    /// The number of connected workers that meet each of the jobs' requirements in turn, which shows the requirement
+    /// that no worker meets.
     pub workers: WorkerMatch,
     /// Number of slots that each job needs.
     pub slots: u32,
@@ -133,8 +134,9 @@ impl Client {
         Ok(groups.into_iter().map(|(group, _)| group).collect())
     }
 
-    /// Like [`Client::unroutable`]. Also returns the reason and the remedy for each group whose kind has connected workers that do not
-    /// receive it. A cluster of release 0.3 reports no such problems.
+    /// Like [`Client::unroutable`], lists the jobs that no connected worker accepts. If workers for a group's kind are
+    /// connected but do not receive its jobs, also returns the reason and the remedy. A cluster of release 0.3 reports
+    /// no such problems.
     pub async fn unroutable_with_routing(&self) -> Result<Vec<(UnroutableJobs, Option<v1::RoutingProblem>)>> {
         let response = self
             .query(

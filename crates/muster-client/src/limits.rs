@@ -15,7 +15,7 @@ use crate::duration::duration_to_proto;
 use crate::error::{Error, Result};
 use crate::jobs::views::time;
 
-/// A rate of `count` tokens per `period`, with bursts of up to `burst` tokens after an idle period.
+/// A token bucket rate limit: `count` tokens per `period`, with bursts of up to `burst` tokens after an idle period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RateLimit {
     /// Number of tokens per period, from 1 to 1,000,000,000.
@@ -68,7 +68,7 @@ pub enum LimitLevel {
     Queue,
     /// All jobs of one kind within a tenant.
     Kind,
-    /// All jobs with one limit key within a tenant.
+    /// All jobs within a tenant that have the same limit key, which names a resource such as an external account.
     Key,
 }
 
@@ -129,10 +129,11 @@ impl FromStr for LimitLevel {
     }
 }
 
-/// Selects the names to which a limit rule applies. Each pattern is either an exact name or a prefix followed by `*`.
+/// Selects the tenants, queues, kinds or limit keys to which a rate or concurrency limit applies. Each pattern is
+/// either an exact name or a prefix followed by `*`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitSelector {
-    /// The scope of the rule.
+    /// Whether the limit applies to the cluster, or to each matching tenant, queue, kind or limit key.
     pub level: LimitLevel,
     /// Pattern that selects tenants. If empty, the client's tenant is used.
     pub tenants: String,
@@ -141,7 +142,8 @@ pub struct LimitSelector {
 }
 
 impl LimitSelector {
-    /// Creates a selector for matching names in the client's tenant.
+    /// Creates a selector for the queues, kinds or limit keys (depending on `level`) in the client's tenant that match
+    /// the pattern `names`.
     pub fn new(level: LimitLevel, names: impl Into<String>) -> Self {
         Self {
             level,
@@ -158,15 +160,16 @@ impl LimitSelector {
     }
 }
 
-/// A limit rule. Every name that the rule matches has its own limiter.
+/// A rule that limits the start rate or concurrency of jobs. Each tenant, queue, kind or limit key that the rule
+/// matches is limited separately.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {
-    /// The names to which the rule applies.
+    /// The tenants, queues, kinds or limit keys to which the rule applies.
     pub selector: LimitSelector,
     /// Maximum rate at which jobs start, in tokens. `None` means unlimited.
     pub rate: Option<RateLimit>,
     /// Maximum number of concurrently running jobs, up to 1,000,000. 0 means unlimited. A rule with neither a rate nor
-    /// a concurrency exempts the matching names from less specific rules.
+    /// a concurrency exempts the tenants, queues, kinds or keys that it matches from less specific rules.
     pub concurrency: u32,
     /// Reason for the rule, which is shown to other operators. At most 1 KiB.
     pub note: String,
@@ -224,27 +227,29 @@ impl Limit {
     }
 }
 
-/// A limit rule and its current usage, summed over all names to which it applies.
+/// A rate or concurrency limit and its current usage, summed over all tenants, queues, kinds or limit keys to which it
+/// applies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LimitInfo {
-    /// The rule.
+    /// The definition of the limit: its scope, rate and concurrency.
     pub limit: Limit,
-    /// Number of names that have live jobs or have recently consumed tokens.
+    /// Number of tenants, queues, kinds or limit keys under this limit that have live jobs or have recently consumed
+    /// tokens.
     pub names: u64,
-    /// Number of running jobs.
+    /// Number of running jobs to which this limit applies.
     pub running: u64,
-    /// Number of available jobs, regardless of what they are waiting for.
+    /// Number of jobs under this limit that are available to start, including jobs that are waiting for another reason.
     pub waiting: u64,
-    /// Number of names for which no job can currently start.
+    /// Number of tenants, queues, kinds or limit keys under this limit for which no job can currently start.
     pub closed: u64,
 }
 
-/// Indicates whether a limiter would admit the next job.
+/// Indicates whether a rate or concurrency limit would let the next job start and, if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum LimiterState {
-    /// A job that costs no more than the remaining tokens can start.
+    /// The next job can start, provided that it costs no more than the rate limit's remaining tokens.
     Open,
     /// The concurrency limit has been reached. The next job starts when a running job finishes.
     Full,
@@ -269,27 +274,28 @@ impl LimiterState {
     }
 }
 
-/// The status of the limiter for one name.
+/// The current state of the rate and concurrency limit on the cluster or on one tenant, queue, kind or limit key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimiterInfo {
-    /// The rules that match the name, most specific first. Only the first rule applies.
+    /// The limit rules that match this tenant, queue, kind or key, most specific first. Only the first rule applies.
     pub rules: Vec<Limit>,
     /// Number of tokens that are currently available. `None` if no rate limit applies.
     pub tokens: Option<u32>,
-    /// Number of running jobs.
+    /// Number of running jobs that count towards this limit.
     pub running: u64,
-    /// Number of available jobs, regardless of what they are waiting for.
+    /// Number of jobs under this limit that are available to start, including jobs that are waiting for another reason.
     pub waiting: u64,
-    /// Whether the limiter would admit the next job.
+    /// Whether the limit would let the next job start and, if not, why.
     pub state: LimiterState,
     /// Time at which the next job can start, if known. For a concurrency limit, this is an estimate based on mean run
     /// times.
     pub opens_at: Option<SystemTime>,
-    /// IDs of up to 100 running jobs.
+    /// IDs of up to 100 running jobs that count towards this limit.
     pub holders: Vec<String>,
     /// IDs of up to 100 jobs that are waiting on this limiter, in the order in which they will start.
     pub waiters: Vec<String>,
-    /// IDs of up to 100 jobs that cost more than the burst and can never start under this rule.
+    /// IDs of up to 100 jobs that need more tokens than the rate limit's burst, and therefore can never start under
+    /// this rule.
     pub too_costly: Vec<String>,
 }
 
@@ -316,10 +322,10 @@ impl From<v1::ExplainLimitResponse> for LimiterInfo {
     }
 }
 
-/// An ordering key whose jobs are blocked by a dead job.
+/// An ordering key whose jobs, which run one at a time in order, are blocked because an earlier job is dead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct HeldOrder {
-    /// The ordering key.
+    /// The ordering key that the blocked jobs share.
     pub ordering_key: String,
     /// ID of the dead job. Redrive it or release the key to continue.
     pub held_by: String,
@@ -372,8 +378,8 @@ impl Client {
         Ok(response.limits.into_iter().map(info).collect())
     }
 
-    /// Returns the status of the limiter for a queue, kind or key in the client's tenant. For the tenant and cluster
-    /// levels, pass an empty name.
+    /// Returns the current state of the rate and concurrency limit on a queue, kind or limit key in the client's
+    /// tenant. For the tenant and cluster levels, pass an empty name.
     pub async fn explain_limit(&self, level: LimitLevel, name: &str) -> Result<LimiterInfo> {
         let message = v1::ExplainLimitRequest {
             level: level.to_proto(),
@@ -413,7 +419,7 @@ impl Client {
         }
     }
 
-    /// Unblocks an ordering key so that its jobs continue without the dead job.
+    /// Lets the jobs with an ordering key continue without the dead job that was blocking them.
     pub async fn release_order(&self, queue: &str, ordering_key: &str) -> Result<()> {
         let message = v1::ReleaseOrderRequest {
             queue: queue.to_owned(),

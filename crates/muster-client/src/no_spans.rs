@@ -1,4 +1,4 @@
-//! Replaces `spans.rs` when the `opentelemetry` feature is disabled.
+//! No-op tracing functions, which replace those of `spans.rs` when the `opentelemetry` feature is disabled.
 
 use muster_proto::v1;
 

@@ -31,13 +31,15 @@ macro_rules! methods {
 }
 
 methods! {
-    /// Returns the current depth and the activity during a period, grouped by tenant, queue or kind.
+    /// Returns the current numbers of waiting and running jobs, and the job activity during a period, grouped by
+    /// tenant, queue or kind.
     query MonitoringServiceClient::query_stats(QueryStatsRequest) -> QueryStatsResponse;
     /// Returns the number of workers needed to keep the wait time of a queue or kind below a target.
     query MonitoringServiceClient::get_scaling_advice(GetScalingAdviceRequest) -> GetScalingAdviceResponse;
     /// Lists who paused the tenant's queues, kinds and schedules, and when.
     query MonitoringServiceClient::list_pauses(ListPausesRequest) -> ListPausesResponse;
-    /// Turns on debug mode for a live job, or for a kind for a limited time.
+    /// Turns on debug mode, in which workers capture debug-level logs, for a live job or for all jobs of a kind for a
+    /// limited time.
     change MonitoringServiceClient::set_debug(SetDebugRequest) -> SetDebugResponse;
     /// Lists the tenant's kinds that are in debug mode.
     query MonitoringServiceClient::list_debug_kinds(ListDebugKindsRequest) -> ListDebugKindsResponse;
@@ -51,25 +53,27 @@ methods! {
     change AlertServiceClient::silence_alert_rule(SilenceAlertRuleRequest) -> SilenceAlertRuleResponse;
     /// Sends a test notification to each destination of an alert rule.
     change AlertServiceClient::test_alert_rule(TestAlertRuleRequest) -> TestAlertRuleResponse;
-    /// Returns one page of usage with its cost, and the sources of waste.
+    /// Returns one page of a usage report (jobs, attempts, worker time and storage, with their cost), and the sources
+    /// of wasted usage.
     query UsageServiceClient::get_usage(GetUsageRequest) -> GetUsageResponse;
     /// Returns the prices that are used in usage reports.
     query UsageServiceClient::get_prices(GetPricesRequest) -> GetPricesResponse;
-    /// Changes the prices that are set in the request.
+    /// Changes the prices that usage reports apply. Prices that the request does not set are unchanged.
     change UsageServiceClient::set_prices(SetPricesRequest) -> SetPricesResponse;
-    /// Returns the tenant's history quota.
+    /// Returns the limit on the total size of the tenant's finished jobs.
     query UsageServiceClient::get_history_quota(GetHistoryQuotaRequest) -> GetHistoryQuotaResponse;
     /// Limits the total size of a tenant's finished jobs.
     change UsageServiceClient::set_history_quota(SetHistoryQuotaRequest) -> SetHistoryQuotaResponse;
-    /// Starts a rollout, or changes the active one.
+    /// Starts a rollout, which sends a share of a kind's or queue's jobs to a new worker build, or changes the active
+    /// rollout.
     change RolloutServiceClient::set_rollout(SetRolloutRequest) -> SetRolloutResponse;
-    /// Sends all of a rollout's jobs to the new build.
+    /// Completes a rollout by sending all of its jobs to the new worker build.
     change RolloutServiceClient::promote_rollout(PromoteRolloutRequest) -> PromoteRolloutResponse;
-    /// Stops sending a rollout's jobs to the new build.
+    /// Rolls back a rollout, so that none of its jobs are sent to the new worker build.
     change RolloutServiceClient::roll_back_rollout(RollBackRolloutRequest) -> RollBackRolloutResponse;
     /// Deletes a rollout, so that workers receive its jobs regardless of their build.
     change RolloutServiceClient::delete_rollout(DeleteRolloutRequest) -> DeleteRolloutResponse;
-    /// Lists rollouts with the results of each build.
+    /// Lists the rollouts of new worker builds, with the job results of each build.
     query RolloutServiceClient::list_rollouts(ListRolloutsRequest) -> ListRolloutsResponse;
     /// Runs up to 100 finished jobs again, each as a new job.
     change ReplayServiceClient::replay_jobs(ReplayJobsRequest) -> ReplayJobsResponse;
@@ -78,7 +82,8 @@ methods! {
 }
 
 impl StaleReads<'_> {
-    /// Returns grouped statistics. See [`Client::query_stats`].
+    /// Returns job statistics grouped by tenant, queue or kind, from a node's possibly outdated state. See
+    /// [`Client::query_stats`].
     pub async fn query_stats(&self, mut request: v1::QueryStatsRequest) -> Result<Stale<v1::QueryStatsResponse>> {
         request.consistency = Consistency::Stale.to_proto();
         let read = self
@@ -90,7 +95,8 @@ impl StaleReads<'_> {
     }
 }
 
-/// The keys for [`Client::find_jobs`]. At least one is required, and a job must match all that are set.
+/// The identifiers by which [`Client::find_jobs`] looks up jobs. At least one is required, and a job must match every
+/// identifier that is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JobKeys {
@@ -102,7 +108,7 @@ pub struct JobKeys {
     pub id_suffix: Option<String>,
 }
 
-/// The jobs that [`Client::plan_replay`] counted.
+/// The finished jobs that a bulk replay would run again, as selected and counted by [`Client::plan_replay`].
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct ReplayPlan {
@@ -112,7 +118,8 @@ pub struct ReplayPlan {
 }
 
 impl Client {
-    /// Like [`Client::search`], but also filters by key. A page may be empty even if more results follow.
+    /// Like [`Client::search`], but also filters by idempotency key, unique key or ID suffix. A page may be empty even
+    /// if more results follow.
     pub async fn find_jobs(&self, keys: &JobKeys, search: &JobSearch) -> Result<JobPage> {
         let request = v1::FindJobsRequest {
             idempotency_key: text("idempotency_key", keys.idempotency_key.clone())?,
@@ -141,8 +148,9 @@ impl Client {
         Ok(ReplayPlan { jobs, selection })
     }
 
-    /// Starts replaying the counted jobs, and returns an ID for [`Client::redrives`] and [`Client::stop_redrive`]. Jobs
-    /// that finished after the count are not replayed. A `limit` of 0 replays all counted jobs.
+    /// Starts running the finished jobs in `plan` again as new jobs, and returns an ID for [`Client::redrives`] and
+    /// [`Client::stop_redrive`]. Jobs that finished after the plan was made are not replayed. A `limit` of 0 replays
+    /// all jobs in the plan.
     pub async fn start_replay(&self, plan: &ReplayPlan, rate: Option<RateLimit>, limit: u64) -> Result<String> {
         let request = v1::StartReplayRequest {
             jobs: Some(plan.selection.clone()),

@@ -15,7 +15,8 @@ const TRACESTATE: &str = "tracestate";
 const METADATA_PAIRS_MAX: usize = 16;
 const METADATA_BYTES_MAX: usize = 1_024;
 
-/// The producer spans of one call. They end when this value is dropped.
+/// The OpenTelemetry producer spans of one call that enqueues jobs or publishes an event. They end when this value is
+/// dropped.
 pub(crate) struct Sending(Vec<Context>);
 
 impl Sending {
@@ -29,7 +30,8 @@ impl Sending {
     }
 }
 
-/// Starts one producer span per queue, and adds its context to the metadata of the jobs.
+/// Starts one OpenTelemetry producer span for each queue among the jobs being enqueued, and adds its trace context to
+/// the metadata of those jobs.
 pub(crate) fn send<'a>(specs: impl IntoIterator<Item = &'a mut v1::JobSpec>) -> Sending {
     let mut queues: BTreeMap<String, Vec<&mut v1::JobSpec>> = BTreeMap::new();
     for spec in specs {
@@ -58,7 +60,8 @@ pub(crate) fn send<'a>(specs: impl IntoIterator<Item = &'a mut v1::JobSpec>) -> 
     Sending(spans)
 }
 
-/// Like [`send`], for an event. The jobs of matching rules inherit the event's metadata.
+/// Like [`send`], starts a producer span for an event and adds its trace context to the event's metadata. The jobs that
+/// the event triggers through rules inherit that metadata.
 pub(crate) fn publish(event: &mut v1::PublishEventRequest) -> Sending {
     let attributes = vec![KeyValue::new("messaging.message.id", event.id.clone())];
     let context = start(
@@ -72,7 +75,7 @@ pub(crate) fn publish(event: &mut v1::PublishEventRequest) -> Sending {
     Sending(vec![context])
 }
 
-/// Runs an attempt in a consumer span, which is a child of the context in the job's metadata.
+/// Runs a job's attempt in an OpenTelemetry consumer span, which is a child of the trace context in the job's metadata.
 #[cfg(feature = "worker")]
 pub(crate) async fn process<T>(
     job: &crate::Context,
@@ -134,7 +137,8 @@ fn start(
     parent.with_span(builder.start_with_context(&tracer, parent))
 }
 
-/// Adds as much of the W3C trace context as fits. A context that the caller supplied takes precedence.
+/// Adds a span's W3C trace context to a job's or event's metadata, as far as the metadata limits allow. A trace context
+/// that the caller supplied takes precedence.
 fn inject(span: &SpanContext, metadata: &mut HashMap<String, String>) {
     if !span.is_valid() || metadata.contains_key(TRACEPARENT) {
         return;
@@ -169,7 +173,8 @@ fn sampled(remote: Option<SpanContext>, job: crate::JobId) -> SpanContext {
     SpanContext::new(trace, span, TraceFlags::SAMPLED, true, state)
 }
 
-/// Reads the W3C trace context. The OpenTelemetry API crate has no propagator; only the SDK does.
+/// Reads the W3C trace context from a job's metadata. It is parsed here because the OpenTelemetry API crate has no
+/// propagator; only the SDK does.
 #[cfg(feature = "worker")]
 fn extract(metadata: &HashMap<String, String>) -> Option<SpanContext> {
     use opentelemetry::trace::{SpanId, TraceFlags, TraceId};

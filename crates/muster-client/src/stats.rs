@@ -44,7 +44,7 @@ pub struct StatsPoint {
     pub expired: u64,
     /// Mean time from available to started, for the attempts that started in this interval. `None` if none started.
     pub mean_wait: Option<Duration>,
-    /// Longest time from available to started.
+    /// Longest time from available to started, among the attempts that started in this interval.
     pub longest_wait: Option<Duration>,
     /// True if the counts are lower bounds. This happens when more than 1,000 tenants were active, so that some of this
     /// tenant's activity may not have been recorded.

@@ -18,10 +18,11 @@ use crate::jobs::options::Enqueue;
 use crate::jobs::states::JobState;
 use crate::jobs::views::{JobFailure, rfc3339, time};
 
-/// Number of workflows per page.
+/// The number of workflows to request per call when listing them.
 const PAGE: u32 = 200;
 
-/// The outcome that a job requires of a parent. If the parent finishes with a different outcome, the job is cancelled.
+/// The outcome that a workflow job requires of a job that it depends on (its parent). If the parent finishes with a
+/// different outcome, the dependent job is cancelled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Need {
@@ -129,8 +130,8 @@ impl Workflow {
         self
     }
 
-    /// Makes the most recently added job wait for the workflow as a whole. The job cannot also use [`Self::after`], and no other job can depend
-    /// on it.
+    /// Makes the most recently added job wait for the rest of the workflow instead of for specific parents, and run
+    /// only if `condition` holds. The job cannot also use [`Self::after`], and no other job can depend on it.
     pub fn when(mut self, condition: WorkflowCondition) -> Self {
         if let Some(job) = self.jobs.last_mut() {
             job.set_when(match condition {
@@ -147,9 +148,11 @@ impl Workflow {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum WorkflowCondition {
-    /// After all jobs without a condition have finished, if any of them is dead or expired.
+    /// The job runs after all of the workflow's jobs without a condition have finished, if any of them is dead or
+    /// expired.
     AnyFailed,
-    /// After all other jobs have finished, in any state, and even if the workflow is cancelled.
+    /// The job runs after all of the workflow's other jobs have finished, in any state, and even if the workflow is
+    /// cancelled.
     Finally,
 }
 
@@ -170,7 +173,7 @@ pub enum WorkflowState {
     /// Some of the workflow's jobs have not finished.
     #[default]
     Running,
-    /// Every job succeeded or was skipped.
+    /// Every job succeeded, or was skipped because a job that it depends on did not have the required outcome.
     Succeeded,
     /// At least one job is dead or expired.
     Failed,
@@ -220,7 +223,7 @@ pub struct WorkflowInfo {
     pub skipped: u32,
     /// Number of times that the workflow has been retried.
     pub retries: u32,
-    /// The workflow's jobs, with parents before their children. Empty in lists.
+    /// The workflow's jobs, with parents before their children. Empty if the workflow was returned by a list call.
     pub members: Vec<MemberJob>,
 }
 
@@ -236,7 +239,7 @@ pub struct MemberJob {
     pub job: String,
     /// Kind of the job.
     pub kind: String,
-    /// The job's parents.
+    /// The jobs that this job depends on, and the outcome that it requires of each.
     pub after: Vec<ParentJob>,
     /// The job's error. For a skipped job, it identifies the parent that did not finish with the required outcome.
     pub failure: Option<JobFailure>,
@@ -251,7 +254,8 @@ pub struct MemberJob {
 }
 
 impl MemberJob {
-    /// Returns the job's condition, if it waits for the workflow as a whole.
+    /// Returns the condition under which the job runs, if it waits for the rest of the workflow instead of for specific
+    /// parents.
     pub fn when(&self) -> Option<WorkflowCondition> {
         self.when
     }

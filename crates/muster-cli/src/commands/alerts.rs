@@ -1,4 +1,4 @@
-//! `muster alert …`
+//! `muster alert …`: sets, lists, silences, tests and deletes alert rules.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `muster dead …`
+//! `muster dead …`: lists, redrives and discards jobs that have no attempts left, grouped by kind and error.
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant, SystemTime};
@@ -91,7 +91,7 @@ const REDRIVES: [&str; 7] = [
     "WAITING FOR",
 ];
 const GROUPS: [&str; 6] = ["GROUP", "JOBS", "FIRST", "LAST", "KIND", "LAST ERROR"];
-/// The maximum length of an error message in the table, in characters.
+/// The maximum length of an error message in the tables of dead jobs and redrives, in characters.
 const ERROR_CHARS: usize = 80;
 
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
@@ -221,7 +221,7 @@ pub(super) fn report_skipped(run: &Run, redrive: &RedriveInfo) {
     }
 }
 
-/// Returns the kind of a group's jobs, or `None` if the group has several kinds.
+/// Returns the job kind shared by a group of dead jobs, or `None` if the group is unknown or has several kinds.
 async fn kind(run: &Run, group: Option<&str>) -> Result<Option<String>, Failure> {
     let found = run.client.dead_groups().await;
     let found = found.map_err(|error| Failure::new("list the groups of dead jobs", error))?;

@@ -1,4 +1,4 @@
-//! `muster job debug` and `muster kind debug`
+//! `muster job debug` and `muster kind debug`: turn on debug mode for one job or for all jobs of a kind.
 
 use std::time::Duration;
 

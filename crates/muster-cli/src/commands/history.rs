@@ -1,4 +1,4 @@
-//! `muster history …`
+//! `muster history …`: shows and sets the retention of finished jobs, and purges them.
 
 use std::time::SystemTime;
 

@@ -1,4 +1,4 @@
-//! `muster key …`
+//! `muster key …`: creates, lists and revokes API keys.
 
 use std::time::{Duration, SystemTime};
 

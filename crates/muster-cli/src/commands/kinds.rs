@@ -1,4 +1,4 @@
-//! `muster kind …`
+//! `muster kind …`: lists, pauses and resumes job kinds, and sets their default options.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `muster limit …`
+//! `muster limit …`: sets, lists, explains and deletes rate and concurrency limits.
 
 use std::time::SystemTime;
 

@@ -32,7 +32,8 @@ pub struct LogoutArgs {
     pub(super) global: Global,
 }
 
-/// Holds the OAuth client secret. The cluster does not disclose it to callers that have not logged in.
+/// The environment variable that holds the OAuth client secret. The cluster does not disclose the secret to callers
+/// that have not logged in.
 const CLIENT_SECRET: &str = "MUSTER_OIDC_CLIENT_SECRET";
 const ACTION: &str = "log in";
 const LOGOUT: &str = "log out";
@@ -41,7 +42,8 @@ fn failed(message: String) -> Failure {
     Failure::local(ACTION, message, exit::FAILED)
 }
 
-/// Obtains an API key or a token, verifies that the cluster accepts it, and saves it for the context.
+/// Runs `muster login`: obtains an API key or a token, verifies that the cluster accepts it, and saves it with the
+/// cluster's connection settings.
 pub(super) async fn run(args: LoginArgs) -> Result<(), Failure> {
     let output = Output::new(args.global.output);
     let mut contexts = Contexts::read().map_err(failed)?;
@@ -55,7 +57,7 @@ pub(super) async fn run(args: LoginArgs) -> Result<(), Failure> {
         Failure::usage(ACTION, message)
     })?;
     let context = contexts.get(&name).map_err(|error| Failure::usage(ACTION, error))?;
-    // The stored credentials may be invalid.
+    // Connect without the stored credentials, because they may be invalid.
     let access = Access(context.without_credentials());
     let (key_file, login, text) = if args.oidc {
         let session = log_in_with_provider(&access, &args.global, output).await?;
@@ -94,7 +96,8 @@ pub(super) async fn run(args: LoginArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Deletes the credentials that a login stored, and removes the context's reference to a user-supplied key file.
+/// Runs `muster logout`: deletes the credentials that a login stored, and removes any reference to a user-supplied key
+/// file from the cluster's connection settings.
 pub(super) async fn logout(args: LogoutArgs) -> Result<(), Failure> {
     let failed = |message: String| Failure::local(LOGOUT, message, exit::FAILED);
     let output = Output::new(args.global.output);

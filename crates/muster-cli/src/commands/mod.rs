@@ -1,4 +1,4 @@
-//! The client commands, with one module per top-level command.
+//! The client subcommands of the `muster` binary, with one module per top-level command.
 
 mod admin;
 mod alerts;
@@ -251,7 +251,7 @@ pub struct Stale {
     stale: bool,
 }
 
-/// The state that a command needs in addition to its arguments.
+/// The cluster client, output format and global options with which a CLI command runs.
 pub(crate) struct Run {
     client: muster_client::Client,
     /// The connection settings, used to create clients for individual nodes.

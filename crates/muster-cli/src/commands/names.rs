@@ -5,10 +5,10 @@ use muster_client::{LimitLevel, ListJobs};
 use crate::commands::Run;
 use crate::input::global::Format;
 
-/// The maximum number of similar names to suggest.
+/// The maximum number of existing names to suggest for a queue or kind name that may be mistyped.
 const SUGGESTIONS_MAX: usize = 3;
 
-/// Prints a remark if the queue or kind that was just configured has no live jobs.
+/// Warns that a queue or kind has no live jobs and suggests similar names, in case the user mistyped the name.
 pub(super) async fn warn_if_unused(run: &Run, level: LimitLevel, name: &str) {
     if run.output.format == Format::Json {
         return;
@@ -54,7 +54,7 @@ fn name_filter(level: LimitLevel, name: &str) -> ListJobs {
     }
 }
 
-/// Returns the names of the existing queues or kinds.
+/// Returns the names of the tenant's queues if `level` is `Queue`, and otherwise the names of its job kinds.
 async fn known(run: &Run, level: LimitLevel) -> Vec<String> {
     if level == LimitLevel::Queue {
         let queues = run.client.queues().await.unwrap_or_default();
@@ -64,7 +64,8 @@ async fn known(run: &Run, level: LimitLevel) -> Vec<String> {
     kinds.into_iter().map(|kind| kind.name).collect()
 }
 
-/// Returns a suffix such as `; similar names: mail, mails`, or an empty string if no name is similar.
+/// Returns a message suffix that lists the `known` names that resemble `name`, such as `; similar names: mail, mails`,
+/// or an empty string if there are none.
 fn similar(name: &str, known: &[String]) -> String {
     let plain = |name: &str| name.to_lowercase().replace(['-', '_', '.'], "");
     let wanted = plain(name);

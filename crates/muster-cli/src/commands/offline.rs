@@ -15,7 +15,8 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::input::global::Format;
 
-/// The timeout for detecting a running cluster.
+/// The timeout for requesting a running cluster's id, which selects its backups in a location shared by several
+/// clusters.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Where the configuration is.
@@ -61,8 +62,8 @@ pub struct Source {
 }
 
 impl Source {
-    /// Loads the configuration, unless `--url` is given and either a signature option is given too or the file does not
-    /// exist.
+    /// Loads the cluster's configuration file. Returns `None` if `--url` gives the backup location and either a
+    /// signature option is given too or the file does not exist.
     fn configured(&self, action: &str) -> Result<Option<ServerConfig>, Failure> {
         let keyed = self.any_signer || self.unsigned || !self.verify_key.is_empty();
         if self.url.is_some() && (keyed || !self.config.config.exists()) {
@@ -71,7 +72,7 @@ impl Source {
         self.config.load(action).map(Some)
     }
 
-    /// Opens the backup location, and returns it with the signatures to trust.
+    /// Opens the backup location, and returns it with the policy that decides which backup signatures are accepted.
     pub(super) fn open(&self, action: &str) -> Result<(Location, Trust), Failure> {
         let config = self.configured(action)?;
         let url = self.url.clone().or_else(|| config.as_ref()?.backup.url.clone());
@@ -167,7 +168,8 @@ impl Source {
     }
 }
 
-/// Converts the error of an offline operation to a failure with the matching exit code.
+/// Converts the error of a backup, restore or other object storage operation to a command failure with the matching
+/// exit code.
 pub(super) fn failed(action: &str, error: &Error) -> Failure {
     let exit_code = match error {
         Error::Invalid(_) | Error::Key { .. } | Error::Location { .. } => exit::USAGE,
@@ -198,13 +200,13 @@ impl Bar {
         }))
     }
 
-    /// Returns a sink that shows progress reports on the bar.
+    /// Returns a callback that displays the progress of a local backup operation on this progress bar.
     pub(super) fn sink(&self) -> ProgressSink {
         let Some(bar) = self.0.clone() else { return silent() };
         Arc::new(move |progress| show(&bar, progress.step.name(), progress.done, progress.total))
     }
 
-    /// Shows the progress that a node has reported.
+    /// Updates the progress bar with a node's report that `done` of `total` units of `step` are complete.
     pub(super) fn show(&self, step: &str, done: u64, total: u64) {
         if let Some(bar) = &self.0 {
             show(bar, step, done, total);

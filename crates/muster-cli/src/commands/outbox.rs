@@ -1,4 +1,5 @@
-//! `muster outbox …`
+//! `muster outbox …`: relays rows of a PostgreSQL outbox table to the cluster as jobs, and manages the rows that could
+//! not be enqueued.
 
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};

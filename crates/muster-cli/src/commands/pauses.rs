@@ -1,4 +1,4 @@
-//! Adds the origin of a pause to the output for queues and kinds.
+//! Adds who paused a queue or kind, and when, to the command's output.
 
 use muster_client::proto::{ListPausesRequest, Pause};
 use serde_json::{Value, json};
@@ -6,11 +6,12 @@ use serde_json::{Value, json};
 use crate::commands::Run;
 use crate::output::{message, table};
 
-/// The recorded pauses of queues or of kinds.
+/// Who paused each of a tenant's queues or job kinds, and when.
 pub(super) struct Pauses(Vec<Pause>);
 
 impl Pauses {
-    /// Fetches the pauses of `target` if they are `needed`. Errors are ignored, because release 0.2 does not have the call.
+    /// Fetches who paused each queue or kind, depending on `target`, unless `needed` is false. Errors are ignored,
+    /// because release 0.2 does not have the call.
     pub(super) async fn fetch(run: &Run, target: &str, needed: bool) -> Self {
         if !needed {
             return Self(Vec::new());
@@ -29,7 +30,8 @@ impl Pauses {
         self.0.iter().find(|pause| pause.name == name)
     }
 
-    /// Returns `by ada, 5m ago`, or an empty string if no pause is recorded.
+    /// Returns who paused the queue or kind `name` and when, such as `by ada, 5m ago`, or an empty string if no pause
+    /// is recorded.
     pub(super) fn text(&self, name: &str) -> String {
         let text = |pause: &Pause| match message::optional(&pause.by) {
             Some(by) => format!("by {by}, {}", message::relative(pause.at)),
@@ -38,7 +40,7 @@ impl Pauses {
         self.find(name).map(text).unwrap_or_default()
     }
 
-    /// Extends the last cell of a row, which holds its notes.
+    /// Appends who paused the queue or kind `name`, and when, to the notes in the last cell of its table row.
     pub(super) fn row(&self, name: &str, mut row: Vec<String>) -> Vec<String> {
         if let (Some(_), Some(notes)) = (self.find(name), row.last_mut()) {
             *notes = table::notes([std::mem::take(notes), format!("paused {}", self.text(name))]);

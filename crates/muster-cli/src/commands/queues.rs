@@ -1,4 +1,4 @@
-//! `muster queue …`
+//! `muster queue …`: lists, pauses, resumes and configures queues, and releases blocked ordering keys.
 
 use clap::Subcommand;
 use muster_client::LimitLevel;

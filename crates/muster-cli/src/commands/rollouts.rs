@@ -1,4 +1,4 @@
-//! `muster rollout …`
+//! `muster rollout …`: sends a share of jobs to a new worker build, then promotes the build or rolls it back.
 
 use std::time::Duration;
 

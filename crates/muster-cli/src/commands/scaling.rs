@@ -1,4 +1,4 @@
-//! `muster scaling`
+//! `muster scaling`: shows how many workers are needed to keep the wait of jobs under a target.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `muster stats`
+//! `muster stats`: shows job throughput, failures and wait times as a chart or a table.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,7 +12,7 @@ use crate::input::parse;
 use crate::output::{human, message};
 use crate::views::{stats, stats_groups};
 
-/// The longest period that the chart covers.
+/// The longest period that `muster stats` shows as a chart. Longer periods are shown as a table.
 const CHART_PERIOD_MAX: Duration = Duration::from_hours(24);
 
 #[derive(Clone, Copy, Debug, ValueEnum)]

@@ -1,4 +1,4 @@
-//! `muster top`
+//! `muster top`: a live terminal view of problems, queues, jobs, workers and tenants.
 
 use std::time::Duration;
 

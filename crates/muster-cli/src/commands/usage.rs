@@ -1,4 +1,5 @@
-//! `muster usage …` and `muster tenant history-quota`
+//! `muster usage …` and `muster tenant history-quota`: report usage and cost, set prices, and limit the size of a
+//! tenant's finished jobs.
 
 use clap::{Args, Subcommand, ValueEnum};
 use muster_client::proto::{self, GetUsageRequest, GetUsageResponse, Prices, UsageDimension};
@@ -10,7 +11,7 @@ use crate::input::global::Global;
 use crate::output::human;
 use crate::views::usage;
 
-/// The largest page that the cluster returns.
+/// The number of usage rows to request per call, which is the most that the cluster returns.
 const PAGE_SIZE: u32 = 10_000;
 
 /// `muster usage`
@@ -193,7 +194,7 @@ async fn report(run: &Run, selection: Selection, by: &[Dimension], csv: bool) ->
     Ok(())
 }
 
-/// Shows a tenant's history quota, or sets it if `size` is given.
+/// Shows a tenant's history quota (the maximum size of its stored finished jobs), or sets it if `size` is given.
 pub(super) async fn history_quota(run: &Run, name: &str, size: Option<u64>) -> Result<(), Failure> {
     let bytes_max = if let Some(bytes_max) = size {
         let request = proto::SetHistoryQuotaRequest {

@@ -1,4 +1,5 @@
-//! `muster job watch-token`, `muster batch watch-token` and `muster workflow watch-token`
+//! `muster job watch-token`, `muster batch watch-token` and `muster workflow watch-token`: create a token with which a
+//! browser can watch the progress of one job, batch or workflow.
 
 use std::time::Duration;
 
@@ -25,7 +26,8 @@ pub struct TokenArgs {
     allow_cancel: bool,
 }
 
-/// Creates and prints a watch token. `target` selects the field of the request that receives the id.
+/// Creates and prints a token with which a browser can watch one job, batch or workflow. `target` selects the field of
+/// the request that receives the id.
 pub(super) async fn run(
     run: &Run,
     args: TokenArgs,

@@ -1,4 +1,4 @@
-//! `muster workflow …`
+//! `muster workflow …`: runs a graph of dependent jobs from a TOML file, and lists, cancels and retries such workflows.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -81,7 +81,8 @@ fn unreadable(file: &Path, why: impl ToString) -> Failure {
     Failure::usage(format!("read {}", file.display()), why.to_string())
 }
 
-/// Parses a dependency, such as `fetch`, `fetch:ended` or `fetch:failed`.
+/// Parses a dependency of a workflow job, such as `fetch`, `fetch:ended` or `fetch:failed`, into the parent's name and
+/// its required outcome.
 fn parent(text: &str) -> Result<(&str, Need), String> {
     match text.split_once(':') {
         None | Some((_, "succeeded")) => Ok((text.trim_end_matches(":succeeded"), Need::Succeeded)),

@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 
 use crate::output::json::millis;
 
-/// The default jitter, which matches the cluster's default.
+/// The default jitter of an exponential retry backoff, which matches the cluster's default.
 const JITTER_PERCENT: u32 = 20;
 
-/// The backoff of a job, which can also be a list of delays.
+/// The retry backoff of a job as given on the command line: a policy, or an explicit list of delays.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum JobBackoff {
     Policy(Backoff),

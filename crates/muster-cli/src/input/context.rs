@@ -1,4 +1,5 @@
-//! Stores contexts: named cluster addresses with the user's credentials for each.
+//! Stores the CLI's contexts: named connection settings for a cluster, such as its addresses and the user's
+//! credentials.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -12,7 +13,8 @@ use serde::{Deserialize, Serialize};
 use crate::exit;
 use crate::failure::Failure;
 
-/// A named set of connection options.
+/// The settings with which the CLI connects to a cluster: addresses, tenant and credential files. The user can save
+/// them under a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Context {
@@ -23,12 +25,13 @@ pub(crate) struct Context {
     pub(crate) certificate: Option<PathBuf>,
     pub(crate) certificate_key: Option<PathBuf>,
     pub(crate) keyring: Option<PathBuf>,
-    /// The credentials from a login at an identity provider, used instead of a key.
+    /// The file that holds the credentials from a login at an identity provider, which are used instead of an API key.
     pub(crate) login: Option<PathBuf>,
-    /// The token of that login, once it has been checked and renewed if necessary.
+    /// The bearer token from the identity provider login, once it has been loaded and renewed if necessary.
     #[serde(skip)]
     pub(crate) token: Option<String>,
-    /// Set by `--no-discovery`.
+    /// Whether to connect only to the given addresses, ignoring the addresses that the cluster reports. Set by
+    /// `--no-discovery`.
     #[serde(skip)]
     pub(crate) no_discovery: bool,
 }
@@ -65,18 +68,20 @@ impl Context {
     }
 }
 
-/// All of a user's contexts, as stored in the contexts file.
+/// The user's saved connection settings for each cluster, as stored in `contexts.toml`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Contexts {
-    /// The context to use when the command line specifies neither an address nor a context.
+    /// The name of the saved connection settings to use when the command line specifies neither `--address` nor
+    /// `--context`.
     pub(crate) current: Option<String>,
     #[serde(rename = "context")]
     pub(crate) named: BTreeMap<String, Context>,
 }
 
 impl Contexts {
-    /// Reads the user's contexts. Returns no contexts if the file does not exist.
+    /// Reads the user's saved connection settings from `contexts.toml`. Returns an empty set if the file does not
+    /// exist.
     pub(crate) fn read() -> Result<Self, String> {
         match dir() {
             Some(dir) => Self::read_from(&dir),
@@ -93,7 +98,7 @@ impl Contexts {
         toml::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))
     }
 
-    /// Replaces the user's contexts file.
+    /// Saves the connection settings by replacing the user's `contexts.toml`.
     pub(crate) fn write(&self) -> Result<(), String> {
         self.write_to(&dir().ok_or(NO_CONFIG_DIR)?)
     }
@@ -115,8 +120,8 @@ impl Contexts {
         })
     }
 
-    /// Returns the effective options for a command line. `given` holds its explicit options, and `named` is the context
-    /// that it selects, if any.
+    /// Returns a command's connection settings. `given` holds the explicit options. Unset options come from the saved
+    /// context `named`, or else from the current context unless an address is given.
     pub(crate) fn choose(&self, given: Context, named: Option<&str>) -> Result<Context, String> {
         if let Some(name) = named {
             return Ok(given.or(self.get(name)?.clone()));
@@ -129,14 +134,16 @@ impl Contexts {
     }
 }
 
-/// Saves the API key of a context, and returns the path of the file.
+/// Saves the API key for the named connection settings in the user's configuration directory, and returns the path of
+/// the file.
 pub(crate) fn save_key(name: &str, key: &str) -> Result<PathBuf, String> {
     let path = dir().ok_or(NO_CONFIG_DIR)?.join("keys").join(name);
     write(&path, &format!("{key}\n"))?;
     Ok(path)
 }
 
-/// Saves the identity provider session of a context, and returns the path of the file.
+/// Saves the identity provider session for the named connection settings in the user's configuration directory, and
+/// returns the path of the file.
 pub(crate) fn save_login(name: &str, session: &Session) -> Result<PathBuf, String> {
     let path = dir().ok_or(NO_CONFIG_DIR)?.join("logins").join(name);
     write_login(&path, session)?;
@@ -175,7 +182,7 @@ fn read_login(path: &Path) -> Result<Session, String> {
     serde_json::from_str(&text).map_err(|error| error.to_string())
 }
 
-/// Returns the token of the login in this file, after renewing it if it is about to expire.
+/// Returns the token of the identity provider session saved at `path`, after renewing it if it is about to expire.
 pub(crate) async fn token(path: &Path) -> Result<String, Failure> {
     const ACTION: &str = "renew the login";
     let login_expired = |why: String| {
@@ -206,7 +213,8 @@ pub(crate) async fn token(path: &Path) -> Result<String, Failure> {
     Ok(session.token)
 }
 
-/// Locks `PATH.lock` until the returned file is dropped. The login file itself is replaced on every write, so it cannot hold the lock.
+/// Locks `PATH.lock` until the returned file is dropped, so that only one command at a time renews a saved login. The
+/// login file itself is replaced on every write, so it cannot hold the lock.
 async fn lock(path: &Path) -> Result<std::fs::File, String> {
     const TIMEOUT: Duration = Duration::from_mins(1);
     let path = path.with_added_extension("lock");

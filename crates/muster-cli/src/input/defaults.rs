@@ -15,7 +15,7 @@ use crate::input::unique;
 use crate::output::json::millis;
 use crate::output::table;
 
-/// A new default value, or the removal of the default.
+/// A command-line change to one default job option of a queue or kind: a new value, or the removal of the default.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Setting<T> {
     To(T),
@@ -135,8 +135,8 @@ fn labels(
     given.into_iter().filter_map(one).collect()
 }
 
-/// Formats the defaults in command-line terms, such as `max-attempts 5, backoff 10s`. Returns an empty string if there
-/// are none.
+/// Formats the default job options of a queue or kind in command-line terms, such as `max-attempts 5, backoff 10s`.
+/// Returns an empty string if there are none.
 pub(crate) fn text(defaults: &JobDefaults) -> String {
     let count = |count: Option<u32>| count.map(|count| count.to_string());
     let time = |time: Option<Duration>| time.map(muster_text::duration::show);
@@ -165,7 +165,7 @@ pub(crate) fn text(defaults: &JobDefaults) -> String {
     given.collect::<Vec<_>>().join(", ")
 }
 
-/// Formats the defaults as JSON. Returns `null` if there are none.
+/// Formats the default job options of a queue or kind as JSON. Returns `null` if there are none.
 pub(crate) fn json(defaults: &JobDefaults) -> Value {
     if *defaults == JobDefaults::default() {
         return Value::Null;

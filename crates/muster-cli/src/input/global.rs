@@ -107,12 +107,14 @@ impl Global {
         self.timeout.unwrap_or(DEFAULT_TIMEOUT)
     }
 
-    /// Returns the name of the selected context. An empty `MUSTER_CONTEXT` selects none.
+    /// Returns the name of the saved connection settings that `--context` or `MUSTER_CONTEXT` selects. An empty name
+    /// selects none.
     pub(crate) fn context(&self) -> Option<&str> {
         self.context.as_deref().filter(|name| !name.is_empty())
     }
 
-    /// Resolves the addresses and credentials from the options, the environment and the contexts.
+    /// Resolves the cluster's addresses and the credentials from the command-line options, the environment and the
+    /// user's saved contexts.
     pub(crate) fn access(&self) -> Result<Access, Failure> {
         let address = self.address.iter().map(|address| address.trim().to_owned());
         let address: Vec<_> = address.filter(|address| !address.is_empty()).collect();
@@ -160,8 +162,8 @@ impl Access {
         Ok(self)
     }
 
-    /// Looks up the tenant in the cluster if a keyring is in use and the key or certificate determines the tenant. The
-    /// tenant must be known because encrypted data is bound to it.
+    /// If a keyring is in use and no tenant was specified, requests the tenant of the API key or certificate from the
+    /// cluster. The tenant must be known because encrypted data is bound to it.
     pub(crate) async fn with_tenant(mut self, deadline: Duration) -> Result<Self, Failure> {
         if self.0.keyring.is_some() && self.0.tenant.is_none() {
             let plain = Self(Context {
@@ -196,7 +198,7 @@ impl Access {
         connect(self.builder(self.addresses(), deadline)?)
     }
 
-    /// Returns a client that uses a key that has not been stored yet.
+    /// Returns a client that authenticates with `key`, so that a login can verify the key before saving it.
     pub(crate) fn client_with_key(&self, key: &str, deadline: Duration) -> Result<Client, Failure> {
         connect(self.builder(self.addresses(), deadline)?.key(key))
     }
@@ -212,7 +214,8 @@ impl Access {
         connect(self.builder(self.addresses().into_iter().chain(nodes).collect(), deadline)?)
     }
 
-    /// Returns the outbox relay's access to the cluster. It also trusts the bundled root certificates, for images without a trust store.
+    /// Returns the settings with which the outbox relay connects to the cluster. The relay also trusts the bundled root
+    /// certificates, for container images without a trust store.
     pub(crate) fn direct(&self, deadline: Duration) -> Result<direct::Cluster, Failure> {
         let settings = self.builder(self.addresses(), deadline)?;
         direct::Cluster::new(settings, muster_tls::BUNDLED_ROOTS).map_err(|error| Failure::new(ACTION, error))

@@ -24,7 +24,8 @@ pub struct JobFilter {
 }
 
 impl JobFilter {
-    /// The ids of these arguments, for conflicts and groups. Clap does not derive the members of a group whose struct flattens another.
+    /// The clap ids of the filter's arguments, for declaring conflicts and groups. Clap does not derive the members of
+    /// a group whose struct flattens another.
     pub(crate) const ARGS: [&str; 5] = ["queue", "kind", "state", "tag", "correlation_id"];
 
     pub(crate) fn search(self) -> JobSearch {

@@ -15,10 +15,11 @@ use crate::failure::first_paragraph;
 
 /// The name of a table or key, with its position in the file.
 pub(crate) type Key = Spanned<String>;
-/// The options of one schedule or job.
+/// The keys and values of the TOML table that defines one schedule or workflow job.
 pub(crate) type Options = BTreeMap<Key, Value>;
 
-/// Names that other systems use, and the corresponding key.
+/// Option names that other job systems use, each with the equivalent key in a schedule or workflow file, for
+/// suggestions in errors.
 const SYNONYMS: [(&str, &str); 9] = [
     ("timezone", "zone"),
     ("time_zone", "zone"),
@@ -49,7 +50,7 @@ const KEYS_WITH_DEFAULTS: [&str; 13] = [
     "unique_until",
 ];
 
-/// A file that is being read.
+/// The text and directory of a schedule or workflow file that is being parsed.
 #[derive(Clone, Copy)]
 pub(crate) struct Source<'a> {
     pub(crate) text: &'a str,
@@ -58,7 +59,7 @@ pub(crate) struct Source<'a> {
 }
 
 impl Source<'_> {
-    /// Prefixes an error with the line of a key.
+    /// Prefixes an error message with the number of the line on which `key` appears in the file.
     pub(crate) fn error(self, key: &Key, message: impl std::fmt::Display) -> String {
         let line = self
             .text
@@ -70,7 +71,8 @@ impl Source<'_> {
         format!("line {line}: {message}")
     }
 
-    /// Parses the options of the table `name`. `noun` names the table's type in error messages.
+    /// Parses the keys of the TOML table `name` as if they were the command-line options of `A`. `noun` is what the
+    /// table defines, such as `schedule`, for error messages.
     pub(crate) fn parse<A: Args>(self, noun: &str, name: &Key, options: &Options) -> Result<A, String> {
         let error = |key: &Key, message: String| self.error(key, format!("{noun} {name}: {message}"));
         let command = Command::new("file").no_binary_name(true).disable_help_flag(true);
@@ -108,7 +110,8 @@ impl Source<'_> {
             })
     }
 
-    /// Returns the command-line words for one key. The error completes a sentence that starts with the key.
+    /// Converts the value of one TOML key to the equivalent command-line arguments. The error completes a sentence that
+    /// starts with the key.
     fn words(self, arg: &Arg, value: &Value) -> Result<Vec<String>, String> {
         let option = arg.get_long().map(|long| format!("--{long}"));
         let takes_pairs = arg.get_value_names().is_some_and(|names| names[0] == "KEY=VALUE");
@@ -143,7 +146,7 @@ impl Source<'_> {
     }
 }
 
-/// Returns a string, number or date as it would be typed on the command line.
+/// Formats a TOML string, number or date as it would be typed on the command line. Fails for other types.
 pub(crate) fn scalar(value: &Value) -> Result<String, String> {
     match value {
         Value::Boolean(_) | Value::Array(_) | Value::Table(_) => Err(format!(
@@ -154,7 +157,8 @@ pub(crate) fn scalar(value: &Value) -> Result<String, String> {
     }
 }
 
-/// Rewrites the options in a message as keys: `'--max-attempts <N>'` becomes `max_attempts`.
+/// Rewrites the command-line options in an error message as the keys of a TOML file: `'--max-attempts <N>'` becomes
+/// `max_attempts`.
 pub(crate) fn in_file_terms(message: &str) -> String {
     let mut words: Vec<String> = Vec::new();
     let mut follows_option = false;

@@ -75,7 +75,8 @@ pub(crate) fn rate(text: &str) -> Result<RateLimit, String> {
     })
 }
 
-/// Parses a limit key with an optional cost: `KEY` or `3*KEY`.
+/// Parses a limit key (the name of a rate-limited resource), optionally with the tokens that each start uses: `KEY` or
+/// `3*KEY`.
 pub(crate) fn limit_key(text: &str) -> Result<(String, u32), String> {
     let (cost, key) = match text.split_once('*') {
         Some((cost, key)) => (cost.parse().unwrap_or(0), key),
@@ -121,7 +122,7 @@ pub(crate) fn label(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// Parses a priority order: `strict`, `fifo`, or the waiting time that equals one priority level.
+/// Parses how priority affects job order: `strict`, `fifo`, or the waiting time that equals one priority level.
 pub(crate) fn priority_order(text: &str) -> Result<PriorityOrder, String> {
     match text {
         "strict" => Ok(PriorityOrder::Strict),
@@ -132,7 +133,7 @@ pub(crate) fn priority_order(text: &str) -> Result<PriorityOrder, String> {
     }
 }
 
-/// Parses an overlap policy.
+/// Parses a schedule's overlap policy, which decides what happens if the previous run has not finished.
 pub(crate) fn overlap(text: &str) -> Result<Overlap, String> {
     let known = Overlap::ALL.into_iter().find(|(_, name)| *name == text);
     let names = || Overlap::ALL.map(|(_, name)| name).join(", ");
@@ -141,7 +142,7 @@ pub(crate) fn overlap(text: &str) -> Result<Overlap, String> {
         .ok_or_else(|| format!("{text:?} is not one of: {}", names()))
 }
 
-/// Parses a catch-up policy for missed ticks: `none`, `last`, `last:2h` or `all:10`.
+/// Parses the policy that decides which missed runs of a schedule are made up: `none`, `last`, `last:2h` or `all:10`.
 pub(crate) fn catch_up(text: &str) -> Result<CatchUp, String> {
     let wrong = || format!("expected none, last, last:DURATION or all:NUMBER, but got {text:?}");
     match text.split_once(':') {
@@ -153,7 +154,8 @@ pub(crate) fn catch_up(text: &str) -> Result<CatchUp, String> {
     }
 }
 
-/// Parses the policy of an ordering key.
+/// Parses whether later jobs with the same ordering key continue (`skip-dead`) or wait (`strict`) after a job becomes
+/// dead.
 pub(crate) fn ordering(text: &str) -> Result<OrderingPolicy, String> {
     match text {
         "skip-dead" | "skip_dead" => Ok(OrderingPolicy::SkipDead),

@@ -9,7 +9,7 @@ use crate::failure::Failure;
 
 /// The maximum size of a payload.
 const BYTES_MAX: u64 = 16 << 20;
-/// The action that error messages name.
+/// The action that a payload error names, as in `cannot read the payload`.
 const ACTION: &str = "read the payload";
 
 /// Builds a job of the given kind with the payload that `argument` specifies: literal JSON, `@file`, or `-` for

@@ -10,7 +10,7 @@ use crate::output::human;
 const FOREVER: &str = "forever";
 const ANY: &str = "any";
 
-/// Parses a rule of the form `[QUEUE/][KIND:]STATE=TIME`.
+/// Parses a retention rule for finished jobs, of the form `[QUEUE/][KIND:]STATE=TIME`.
 pub(crate) fn rule(text: &str) -> Result<Retention, String> {
     let wrong = |why: &str| format!("{text:?} is not a rule like dead=14d or mail:any=1h: {why}");
     let (what, time) = text.split_once('=').ok_or_else(|| wrong("the = is missing"))?;
@@ -43,7 +43,7 @@ pub(crate) fn rule(text: &str) -> Result<Retention, String> {
     })
 }
 
-/// Formats a rule in the syntax that `rule` accepts.
+/// Formats a retention rule for finished jobs in the syntax that `rule` accepts.
 pub(crate) fn text(rule: &Retention) -> String {
     let state = rule.state.map_or(ANY, JobState::as_str);
     let time = rule
@@ -54,7 +54,7 @@ pub(crate) fn text(rule: &Retention) -> String {
     format!("{}{slash}{}{colon}{state}={time}", rule.queue, rule.kind)
 }
 
-/// Formats a tenant's rules as a comma-separated list.
+/// Formats a tenant's retention rules as a comma-separated list, or as `cluster default` if it has none.
 pub(crate) fn list(rules: &[Retention]) -> String {
     if rules.is_empty() {
         return "cluster default".to_owned();

@@ -77,7 +77,7 @@ pub(crate) fn show_until(until: UniqueUntil) -> String {
     }
 }
 
-/// Formats the uniqueness options as a line of a job's detail page.
+/// Formats a job's unique key, how long the key is held and its conflict policy, as one line of the job's details.
 pub(crate) fn line(unique: &Unique) -> String {
     let until = match unique.until {
         UniqueUntil::For(time) => format!("for {}", muster_text::duration::show(time)),

@@ -69,7 +69,7 @@ pub(crate) fn millis(length: Duration) -> u64 {
     u64::try_from(length.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Formats `data`, or only the id of its key if it is encrypted.
+/// Formats a payload or result as JSON. If it is encrypted, returns only the id of the encryption key.
 pub(crate) fn secret(data: &[u8], key: Option<&str>) -> Json {
     key.map_or_else(|| bytes(data), |key| json!({ "encrypted_with": key }).into())
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use crate::exit;
 use crate::failure::Failure;
 
-/// The destination of an export.
+/// The destination of an audit log or tenant export: a new file or standard output.
 pub(crate) struct LineWriter {
     action: &'static str,
     /// The output file, or `None` for standard output.
@@ -38,7 +38,7 @@ impl LineWriter {
         written.map_err(|error| failed(self.action, path, &error))
     }
 
-    /// Returns whether the reader has closed standard output.
+    /// Returns whether the output goes to standard output and the process reading the pipe has closed it.
     pub(crate) fn is_closed(&self) -> bool {
         self.file.is_none() && muster_print::reader_is_gone()
     }

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 
 use crate::output::{human, json};
 
-/// Converts a duration for a request. It saturates, so that the cluster reports the allowed range.
+/// Converts a duration to its protobuf form. A duration that is too long saturates, so that the cluster rejects it and
+/// reports the allowed range.
 pub(crate) fn duration(length: Duration) -> prost_types::Duration {
     prost_types::Duration::try_from(length).unwrap_or(prost_types::Duration {
         seconds: i64::MAX,
@@ -37,12 +38,12 @@ pub(crate) fn relative(at: Option<Timestamp>) -> String {
     human::relative(at.and_then(|at| at.try_into().ok()), SystemTime::now())
 }
 
-/// Formats a ratio from 0 to 1.
+/// Formats a ratio from 0 to 1 as a percentage, such as `12.5%`.
 pub(crate) fn percent(ratio: f64) -> String {
     format!("{:.1}%", ratio * 100.0)
 }
 
-/// Returns `None` for an empty string, which is how a message represents an unset one.
+/// Returns `None` for an empty string, which is how protobuf represents an unset string field.
 pub(crate) fn optional(text: &str) -> Option<&str> {
     (!text.is_empty()).then_some(text)
 }

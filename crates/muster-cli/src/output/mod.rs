@@ -14,12 +14,12 @@ use muster_client::Stale;
 use crate::input::global::Format;
 use crate::output::json::Json;
 
-/// Spaces between two columns.
+/// The number of spaces between two columns of a table.
 const GAP: u16 = 2;
-/// Words up to this length, which is that of a job id, are never split across lines.
+/// The length of the longest word that a table never splits across lines, which is the length of a job id.
 const WORD_MAX: usize = 36;
 
-/// Prints results in the selected format.
+/// Prints a command's results in the format that `--output` selects.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Output {
     pub(crate) format: Format,
@@ -35,7 +35,7 @@ impl Output {
         }
     }
 
-    /// Prints `value` in JSON format, or `rows` under `headings` in table format.
+    /// Prints a result: `value` if the output format is JSON, and otherwise a table of `rows` under `headings`.
     pub(crate) fn rows(self, value: impl Into<Json>, headings: &[&str], rows: Vec<Vec<String>>) {
         match self.format {
             Format::Json => self.json(value),
@@ -46,7 +46,7 @@ impl Output {
         }
     }
 
-    /// Prints `value` in JSON format, or `text` in table format.
+    /// Prints a result: `value` if the output format is JSON, and otherwise `text`.
     pub(crate) fn text(self, value: impl Into<Json>, text: &str) {
         match self.format {
             Format::Json => self.json(value),

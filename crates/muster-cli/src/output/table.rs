@@ -1,4 +1,4 @@
-//! Formatting helpers shared by tables and detail pages.
+//! Formatting helpers for the CLI's tables and for its detail pages, which show one object with one field per line.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub(crate) fn fact(name: &str, value: impl std::fmt::Display) -> String {
     format!("{name:<14}{value}").replace('\n', "\n              ")
 }
 
-/// Joins the non-empty notes with semicolons.
+/// Joins the non-empty remarks for a table's `NOTE` column with semicolons.
 pub(crate) fn notes(notes: impl IntoIterator<Item = String>) -> String {
     let notes = notes.into_iter().filter(|note| !note.is_empty());
     notes.collect::<Vec<_>>().join("; ")
@@ -46,7 +46,8 @@ pub(crate) fn settings(
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Describes the freshness of a stale read.
+/// Describes how out of date the result of a stale read may be: the node that served it, its maximum age and its log
+/// index.
 pub(crate) fn stale<T>(stale: &Stale<T>) -> String {
     let age = stale.age.map_or_else(
         || "of unknown age".to_owned(),

@@ -1,4 +1,4 @@
-//! Finds the problems that need an operator's attention.
+//! Finds the cluster problems that `muster top` lists for the operator, such as unreachable nodes and dead jobs.
 
 use muster_client::proto::RoutingProblem;
 use muster_client::{ClusterStatus, DeadGroup, KindInfo, QueueInfo, TenantInfo, UnroutableJobs};
@@ -6,12 +6,13 @@ use muster_client::{ClusterStatus, DeadGroup, KindInfo, QueueInfo, TenantInfo, U
 use crate::output::human;
 use crate::views::jobs::explain;
 
-/// The number of log entries by which a node can lag under load before it is reported.
+/// The number of log entries by which a node can lag under load before `muster top` reports it as a problem.
 const LAG_ENTRIES_MAX: u64 = 50_000;
-/// The clock offset above which a node is reported, in milliseconds.
+/// The offset of a node's clock from the other nodes' clocks above which `muster top` reports a problem, in
+/// milliseconds.
 const CLOCK_OFFSET_MAX_MS: u64 = 1_000;
 
-/// A problem to show to the operator.
+/// A cluster problem that `muster top` shows to the operator, such as an unreachable node or a paused queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Problem {
     /// Whether the problem is severe, because it prevents jobs from running or has caused them to fail permanently.
@@ -25,7 +26,8 @@ fn new_problem(severe: bool, label: impl Into<String>, text: impl Into<String>) 
     Problem { severe, label, text }
 }
 
-/// Returns the problems of the nodes, as seen by the node that responded.
+/// Returns the node problems that a cluster status shows, such as a missing leader, an unreachable or lagging node, or
+/// low disk space.
 pub(super) fn node_problems(status: &ClusterStatus) -> Vec<Problem> {
     let mut found = Vec::new();
     if status.leader_id.is_none() {
@@ -109,7 +111,8 @@ pub(super) fn unroutable_problems(
     })
 }
 
-/// Returns a problem for each suspended tenant. It is severe only for `shown`, the tenant on the screen.
+/// Returns a problem for `muster top` to list for each suspended tenant. It is severe only for `shown`, the tenant on
+/// the screen.
 pub(super) fn tenant_problems(tenants: &[TenantInfo], shown: &str) -> Vec<Problem> {
     let suspended = tenants.iter().filter_map(|tenant| {
         let note = tenant.suspended.as_ref()?;

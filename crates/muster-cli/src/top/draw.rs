@@ -1,4 +1,4 @@
-//! Draws the screen at any terminal size.
+//! Draws the screen of `muster top` at any terminal size.
 
 use muster_client::StatsPoint;
 use ratatui::Frame;
@@ -13,7 +13,7 @@ use crate::output::human;
 use crate::output::json;
 use crate::views::stats;
 
-/// The minimum terminal width and height.
+/// The minimum terminal width and height that `muster top` needs.
 const SIZE_MIN: (u16, u16) = (30, 8);
 /// The minimum terminal height at which the bar charts are shown.
 const CHART_MIN_HEIGHT: u16 = 18;
@@ -115,7 +115,8 @@ fn header(screen: &Screen) -> Line<'static> {
     .bold()
 }
 
-/// Returns bar charts of the last hour, with one bar per minute for as many minutes as fit.
+/// Returns bar charts of succeeded jobs, failures and the longest wait in the last hour, with one bar per minute for as
+/// many minutes as fit.
 fn throughput_charts(screen: &Screen, width: u16) -> Vec<Line<'static>> {
     let points = &screen.stats.points;
     let capacity = usize::from(width).saturating_sub(LABEL_WIDTH);

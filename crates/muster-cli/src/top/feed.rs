@@ -1,4 +1,4 @@
-//! Polls the cluster for the data on the screen.
+//! Polls the cluster for the data that `muster top` shows.
 
 use std::time::Duration;
 
@@ -10,15 +10,16 @@ use muster_client::{
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-/// The maximum number of jobs to fetch for the screen.
+/// The maximum number of jobs that `muster top` fetches for its table of jobs.
 pub(super) const JOBS_MAX: u32 = 200;
-/// The period that the bar charts cover.
+/// The period that the throughput charts of `muster top` cover.
 const CHART_PERIOD: Duration = Duration::from_hours(1);
-/// The pause between two polls is at least this multiple of the last poll's duration, up to a maximum.
+/// The pause between two polls of the cluster is at least this multiple of the last poll's duration, up to a maximum,
+/// so that a slow cluster is polled less often.
 const PAUSE_FACTOR: u32 = 20;
 const PAUSE_MAX: Duration = Duration::from_mins(1);
 
-/// The data that the feeds fetch, and the client for the selected tenant.
+/// Selects the tenant, queue and job for which `muster top` polls the cluster.
 #[derive(Clone)]
 pub(super) struct FeedQuery {
     pub(super) client: Client,
@@ -38,17 +39,18 @@ impl FeedQuery {
     }
 }
 
-/// A response, or the error that prevented one.
+/// The result of one request that `muster top` sends to the cluster: a response, or an error.
 pub(super) type Fetched<T> = Result<T, Error>;
 
 pub(super) enum Update {
     Live(Box<Live>),
     Problems(Box<Problems>),
-    /// A message for the status line that reports the outcome of an action.
+    /// A message for the status line that reports the outcome of pausing or resuming a queue.
     Message(String),
 }
 
-/// Data that any node can serve, even without a leader.
+/// The results of one poll by `muster top` for the data that any node can serve even without a leader, such as queues,
+/// jobs and workers.
 pub(super) struct Live {
     pub(super) tenant: String,
     /// The queue that `jobs` was fetched for.
@@ -63,7 +65,8 @@ pub(super) struct Live {
     pub(super) job: Option<(JobId, Fetched<JobInfo>)>,
 }
 
-/// Data that requires a leader.
+/// The results of one poll by `muster top` for the data that requires a leader: dead jobs, jobs that no worker accepts,
+/// and job kinds.
 pub(super) struct Problems {
     pub(super) tenant: String,
     pub(super) dead: Fetched<Vec<DeadGroup>>,
@@ -71,8 +74,8 @@ pub(super) struct Problems {
     pub(super) kinds: Fetched<Vec<KindInfo>>,
 }
 
-/// Polls until the screen closes its channels. The next poll starts immediately if the query changes, and otherwise
-/// after a pause.
+/// Calls `fetch` repeatedly and sends each result to `updates`, until a channel closes. The next poll starts
+/// immediately if the query changes, and otherwise after a pause.
 pub(super) async fn poll(
     mut query: watch::Receiver<FeedQuery>,
     updates: mpsc::Sender<Update>,
@@ -172,7 +175,7 @@ pub(super) async fn problems(query: FeedQuery) -> (Update, bool) {
     (Update::Problems(Box::new(problems)), responded)
 }
 
-/// Pauses or resumes a queue and reports the outcome.
+/// Pauses or resumes a queue, and returns a message that describes the outcome.
 pub(super) async fn pause(client: &Client, queue: &str, paused: bool) -> String {
     let (done, outcome) = if paused {
         ("paused", client.pause_queue(queue, "paused from muster top").await)

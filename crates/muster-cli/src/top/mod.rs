@@ -1,7 +1,7 @@
 //! `muster top`: a live view of the cluster in the terminal.
 //!
-//! Two feeds poll the cluster: one for data that any node can serve, and one for data that requires a leader, so an election delays only
-//! the second. Their results and key presses update the screen state, which is then redrawn.
+//! Two loops poll the cluster: one for data that any node can serve, and one for data that requires a leader, so an
+//! election delays only the second. Their results and key presses update the screen state, which is then redrawn.
 
 mod attention;
 mod draw;
@@ -27,9 +27,10 @@ use crate::input::global::{Access, Format, Global};
 use feed::{FeedQuery, Update};
 use screen::{Action, Screen};
 
-/// The timeout of a call unless `--timeout` is given. After a timeout, the screen continues to show the previous data.
+/// The timeout of each request of `muster top`, unless `--timeout` is given. After a timeout, the screen continues to
+/// show the previous data.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// The interval at which the input thread checks whether it should exit.
+/// The interval at which the thread that reads key presses checks whether it should exit.
 const INPUT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const ACTION: &str = "start the live view";
@@ -52,7 +53,7 @@ pub(crate) async fn run(access: &Access, global: &Global, every: Duration) -> Re
         access.0.tenant = Some(tenant.to_owned());
         access.client(timeout).ok()
     };
-    // The future is boxed because it contains the state of all calls of both feeds.
+    // The future is boxed because it contains the state of all calls of both polling loops.
     let outcome = Box::pin(show(&mut terminal, client, every, client_of)).await;
     ratatui::try_restore().map_err(failed)?;
     outcome.map_err(failed)

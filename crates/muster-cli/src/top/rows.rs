@@ -1,4 +1,4 @@
-//! The columns and rows of the tables on the screen.
+//! The columns and rows of the tables in `muster top`.
 
 use std::cmp::Ordering;
 use std::time::{Duration, SystemTime};
@@ -7,7 +7,7 @@ use muster_client::{JobInfo, QueueInfo, TenantInfo, WorkerInfo};
 
 use crate::output::human;
 
-/// The tabs of the screen, each of which shows one table.
+/// The tabs of `muster top`, each of which shows one table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tab {
     Queues,
@@ -80,7 +80,7 @@ impl Tab {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Cell {
     pub(super) text: String,
-    /// The numeric sort key, in descending order. If it is `None`, cells are sorted by their text.
+    /// The number by which the cell sorts, largest first. If it is `None`, cells are sorted by their text.
     by: Option<u64>,
 }
 
@@ -109,10 +109,10 @@ fn since(at: Option<SystemTime>, now: SystemTime) -> Cell {
     length(at.map(|at| now.duration_since(at).unwrap_or_default()))
 }
 
-/// A table row.
+/// A table row in `muster top`, which represents one queue, job, worker or tenant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Item {
-    /// Identifies the row regardless of the sort order.
+    /// The queue name, job id, worker session id or tenant name, which identifies the row regardless of the sort order.
     pub(super) id: String,
     pub(super) cells: Vec<Cell>,
     /// Whether the queue is paused, the tenant is suspended, or the worker is not accepting new jobs.
@@ -199,7 +199,8 @@ pub(super) fn finished_jobs(tenant: &TenantInfo) -> u64 {
     totals.succeeded + totals.dead + totals.cancelled + totals.expired
 }
 
-/// Builds a tenant's row. `per_second` is the recent rate of finished jobs, in tenths of a job per second.
+/// Builds a tenant's table row for `muster top`. `per_second` is the recent rate of finished jobs, in tenths of a job
+/// per second.
 pub(super) fn tenant(tenant: &TenantInfo, per_second: Option<u64>) -> Item {
     let name = if tenant.suspended.is_some() {
         format!("{} (suspended)", tenant.name)

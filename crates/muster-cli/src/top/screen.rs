@@ -1,4 +1,4 @@
-//! The state of the screen and the handling of key presses.
+//! The screen state of `muster top`, and its handling of key presses.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -13,12 +13,12 @@ use super::rows::{self, Item, Tab};
 use crate::output::human;
 use crate::views::jobs;
 
-/// The action to take after a key press.
+/// The action that the event loop of `muster top` takes after a key press.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Nothing,
     Quit,
-    /// Fetch the jobs of a queue and the details of a job.
+    /// Change what is polled: the jobs of `queue`, and the details of `job`.
     Fetch {
         queue: Option<String>,
         job: Option<JobId>,
@@ -39,7 +39,7 @@ struct TablePosition {
     selected: Option<String>,
 }
 
-/// The detail page of one job.
+/// The scrollable page on which `muster top` shows the details of one job.
 pub(super) struct Page {
     pub(super) job: JobId,
     pub(super) text: String,
@@ -63,12 +63,13 @@ pub(super) struct Screen {
     queues: Vec<muster_client::QueueInfo>,
     kinds: Vec<muster_client::KindInfo>,
     pub(super) page: Option<Page>,
-    /// The queue to pause or resume if the user confirms.
+    /// The queue that will be paused (`true`) or resumed (`false`) if the user confirms the prompt.
     pub(super) pending_pause: Option<(String, bool)>,
     pub(super) message: String,
-    /// The time since which some requests have been failing, and the error.
+    /// The time at which polls of the cluster started to fail, and the latest error. `None` if the last poll succeeded.
     pub(super) failing_since: Option<(Instant, String)>,
-    /// The time of the previous poll, and each tenant's count of finished jobs at that time.
+    /// The time of the previous poll, and each tenant's count of finished jobs at that time, for computing jobs
+    /// finished per second.
     finished_counts: Option<(Instant, BTreeMap<String, u64>)>,
     /// The number of table rows that fitted on the screen in the last draw.
     pub(super) lines: usize,
@@ -207,7 +208,7 @@ impl Screen {
     }
 
     fn apply_problems(&mut self, problems: Problems) {
-        // On an error, keep the previous data. The other feed reports the failure.
+        // On an error, keep the previous data. The other polling loop reports the failure.
         let mut failed = None;
         if let Some(groups) = value_or_record_error(problems.dead, &mut failed) {
             self.dead = attention::dead_job_problems(&groups).collect();

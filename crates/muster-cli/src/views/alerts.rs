@@ -9,7 +9,7 @@ use crate::output::table::notes;
 
 pub(crate) const HEADINGS: [&str; 7] = ["TENANT", "RULE", "STATE", "SINCE", "CONDITION", "NOTIFY", "DETAILS"];
 
-/// Describes when a rule fires.
+/// Describes the condition under which an alert rule fires, such as `failure rate above 20% in 10m`.
 pub(crate) fn condition(rule: &AlertRule) -> String {
     let window = rule
         .window
@@ -36,7 +36,7 @@ pub(crate) fn condition(rule: &AlertRule) -> String {
         .join(", ")
 }
 
-/// Returns one row per firing alert, or a single row if the rule has none.
+/// Returns the table rows of an alert rule: one per firing alert, or a single row if no alert is firing.
 pub(crate) fn rows(status: &AlertRuleStatus) -> Vec<Vec<String>> {
     let rule = status.rule.clone().unwrap_or_default();
     let destination = |to: &AlertDestination| match optional(&to.webhook) {

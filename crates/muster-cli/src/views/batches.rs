@@ -61,7 +61,7 @@ pub(crate) fn progress(batch: &BatchInfo) -> String {
     )
 }
 
-/// Returns the next step for the operator, if the batch requires one.
+/// Returns advice if a batch needs the operator to act: to seal it or its nested batches, or to retry its failed jobs.
 pub(crate) fn advice(batch: &BatchInfo) -> Option<String> {
     let id = &batch.id;
     match batch.state {

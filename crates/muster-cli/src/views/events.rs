@@ -46,7 +46,8 @@ pub(crate) fn named(wait: &WaitFor) -> String {
     }
 }
 
-/// Describes the event as a reason why a job is not running.
+/// Describes the event that a blocked job is waiting for, and whether the job runs or expires if the event has not
+/// arrived by `until`.
 pub(crate) fn missing(wait: &WaitFor, until: Option<SystemTime>, now: SystemTime) -> String {
     let then = if wait.run_on_timeout { "runs" } else { "expires" };
     match until {

@@ -1,4 +1,4 @@
-//! Formats kinds and unroutable jobs as text and JSON.
+//! Formats job kinds, and groups of jobs that no connected worker accepts, as text and JSON.
 
 use muster_client::proto::RoutingProblem;
 use muster_client::proto::routing_problem::Cause;

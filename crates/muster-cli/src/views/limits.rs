@@ -1,4 +1,4 @@
-//! Formats limits as text and JSON.
+//! Formats rate and concurrency limits as text and JSON.
 
 use std::fmt::Write as _;
 use std::time::SystemTime;
@@ -9,9 +9,10 @@ use serde_json::{Value, json};
 use crate::output::human;
 use crate::output::json::{millis, rfc3339};
 
-/// The maximum number of overlapping rules to show after a rule is set.
+/// The maximum number of other limits with overlapping name patterns that `muster limit set` prints.
 const RULES_SHOWN: usize = 5;
-/// The maximum number of job ids on a detail page. The JSON output includes all ids that the cluster returns.
+/// The maximum number of job ids to print when listing the jobs that hold or wait for a limit. The JSON output includes
+/// all ids that the cluster returns.
 const JOBS_SHOWN: usize = 5;
 
 pub(crate) const RULES: [&str; 10] = [
@@ -62,7 +63,7 @@ pub(crate) fn rate(limit: RateLimit) -> String {
     format!("{}/{}, burst {burst}", limit.count, alone.unwrap_or(&period))
 }
 
-/// Formats a selector, such as `key stripe:* of acme`.
+/// Formats the scope of a limit (its level, name pattern and tenant pattern), such as `key stripe:* of acme`.
 pub(crate) fn selector(selector: &LimitSelector) -> String {
     let mut text = selector.level.to_string();
     let own = matches!(selector.level, LimitLevel::Queue | LimitLevel::Kind | LimitLevel::Key);
@@ -76,7 +77,7 @@ pub(crate) fn selector(selector: &LimitSelector) -> String {
     text
 }
 
-/// Formats a rule on one line.
+/// Formats a limit on one line, such as `key stripe:* of acme: 100/s, burst 100, 5 at once`.
 pub(crate) fn line(limit: &Limit) -> String {
     let mut parts = Vec::new();
     parts.extend(limit.rate.map(rate));
@@ -142,7 +143,8 @@ fn specificity(pattern: &str) -> (bool, usize) {
     (!pattern.ends_with('*'), pattern.len())
 }
 
-/// Returns the intersection of two patterns, which is always the narrower of the two, or `None` if they do not overlap.
+/// Returns the intersection of two name patterns, each an exact name or a prefix followed by `*`. It is always the
+/// narrower of the two, or `None` if they do not overlap.
 fn intersection<'p>(one: &'p str, other: &'p str) -> Option<&'p str> {
     let (narrow, wide) = if specificity(one) > specificity(other) {
         (one, other)
@@ -156,7 +158,8 @@ fn intersection<'p>(one: &'p str, other: &'p str) -> Option<&'p str> {
     matches.then_some(narrow)
 }
 
-/// Formats the detail page of a limiter, with one field per line.
+/// Formats the output of `muster limit explain`: the limits that apply to `what`, whether its next job can start, and
+/// its running and waiting jobs.
 pub(crate) fn page(what: &str, limiter: &LimiterInfo, now: SystemTime) -> String {
     let mut page = String::new();
     let mut fact = |name: &str, value: String| {

@@ -1,4 +1,4 @@
-//! Formats the objects of each feature as tables, pages and JSON.
+//! Formats jobs, queues, schedules and the other API objects for the CLI, as tables, detail pages and JSON.
 
 pub(crate) mod alerts;
 pub(crate) mod batches;

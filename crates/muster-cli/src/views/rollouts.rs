@@ -1,4 +1,4 @@
-//! Formats rollouts and the results of their builds.
+//! Formats rollouts of new worker builds, and the job results of each build.
 
 use muster_client::proto::{BuildResults, Rollout, RolloutState, RolloutTarget};
 use serde_json::{Value, json};
@@ -35,7 +35,7 @@ fn state(rollout: &Rollout) -> String {
         .to_lowercase()
 }
 
-/// Returns a row for the new build, followed by one for each other build.
+/// Returns the table rows of a rollout: one for the new worker build, followed by one for each other build.
 pub(crate) fn rows(rollout: &Rollout) -> Vec<Vec<String>> {
     let share = match rollout.state() {
         RolloutState::Promoted => "100%".to_owned(),

@@ -1,11 +1,12 @@
-//! Formats the reason why connected workers do not receive the jobs of their kind.
+//! Formats routing problems, which explain why connected workers do not receive jobs of a kind that they handle.
 
 use muster_client::proto::RoutingProblem;
 use serde_json::{Value, json};
 
 use crate::output::message::{instant, optional, relative};
 
-/// Returns the remedy, with the time of the fallback if there is one.
+/// Returns the suggested fix for jobs that connected workers do not receive, with the time at which the jobs fall back
+/// to another build, if there is one.
 pub(crate) fn remedy(problem: &RoutingProblem) -> String {
     match problem.fallback_at {
         None => problem.remedy.clone(),
@@ -13,7 +14,7 @@ pub(crate) fn remedy(problem: &RoutingProblem) -> String {
     }
 }
 
-/// Formats the reason and the remedy on one line.
+/// Formats on one line why connected workers do not receive some jobs, and the suggested fix.
 pub(crate) fn line(problem: &RoutingProblem) -> String {
     format!("{}; {}", problem.reason, remedy(problem))
 }

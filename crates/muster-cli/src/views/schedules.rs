@@ -91,7 +91,8 @@ pub(crate) fn page(schedule: &ScheduleInfo, now: SystemTime) -> String {
     page.trim_end().to_owned()
 }
 
-/// Describes the outcome of a tick, including the reason if it did not run.
+/// Describes the outcome of one scheduled time of a schedule: the job that it enqueued, or the reason why it did not
+/// run.
 fn describe_tick(tick: &TickInfo) -> String {
     let text = |at: Option<SystemTime>| at.and_then(json::rfc3339).unwrap_or_default();
     let when = if tick.instant == tick.last {

@@ -1,4 +1,4 @@
-//! Formats recent statistics as JSON and as a small bar chart.
+//! Formats recent job counts and wait times for `muster stats`, as JSON and as small bar charts.
 
 use std::fmt::Write;
 use std::time::{Duration, SystemTime};
@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 use crate::output::human;
 use crate::output::json;
 
-/// The maximum width of a chart, in characters. Adjacent steps are merged until the chart fits.
+/// The maximum width of a bar chart, in characters. Adjacent time intervals are merged into one bar until the chart
+/// fits.
 const WIDTH: usize = 74;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
@@ -42,7 +43,8 @@ pub(crate) fn bars(values: &[u64]) -> String {
     values.iter().map(bar).collect()
 }
 
-/// One series of the chart: a value for each step, and the function that merges adjacent steps.
+/// One series of the statistics chart, such as enqueued jobs: a value for each time interval, and the function that
+/// merges adjacent intervals into one bar.
 struct Line {
     name: &'static str,
     values: Vec<u64>,

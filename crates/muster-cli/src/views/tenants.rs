@@ -49,7 +49,8 @@ pub(crate) fn row(tenant: &TenantInfo) -> Vec<String> {
     ]
 }
 
-/// Formats a priority order as `strict`, `fifo` or the aging interval.
+/// Formats how priority affects a tenant's job order: `strict`, `fifo`, or the waiting time that equals one priority
+/// level.
 fn priorities(order: PriorityOrder) -> String {
     match order {
         PriorityOrder::Aging(aging) => human::duration(aging),
@@ -57,7 +58,7 @@ fn priorities(order: PriorityOrder) -> String {
     }
 }
 
-/// Formats the number of slots that the tenant's jobs occupy, and its guaranteed slots.
+/// Formats the number of worker slots that the tenant's running jobs occupy, and the number guaranteed to the tenant.
 fn slots(tenant: &TenantInfo) -> String {
     let running = human::count(tenant.running_slots);
     match tenant.guaranteed_slots {

@@ -1,4 +1,4 @@
-//! Formats usage reports, waste and prices.
+//! Formats usage and cost reports, the sources of wasted usage, and prices.
 
 use muster_client::proto::{GetUsageResponse, Prices, UsageDimension, UsageRow, Waste, WasteCause};
 use serde_json::{Value, json};
@@ -41,7 +41,7 @@ fn currency(report: &GetUsageResponse) -> &str {
     report.prices.as_ref().map_or("", Prices::currency)
 }
 
-/// Formats an amount with two decimal places, or with six if two would hide most of it.
+/// Formats an amount of money with two decimal places, or with six if it is positive and below 0.1.
 fn money(amount: f64) -> String {
     let places = if amount > 0.0 && amount < 0.1 { 6 } else { 2 };
     format!("{amount:.places$}")
@@ -51,7 +51,7 @@ fn hours(seconds: f64) -> String {
     format!("{:.3}", seconds / 3_600.0)
 }
 
-/// Describes the days and the currency of a report.
+/// Describes the date range of a usage report, and the currency of its costs.
 pub(crate) fn period(report: &GetUsageResponse) -> String {
     let costs = optional(currency(report)).map(|currency| format!("; costs in {currency}"));
     format!("{} to {} (UTC){}", report.from, report.to, costs.unwrap_or_default())
@@ -61,7 +61,7 @@ pub(crate) fn headings(by: &[UsageDimension]) -> Vec<&'static str> {
     by.iter().copied().map(heading).chain(MEASURES).collect()
 }
 
-/// Returns the rows of the table, followed by their total if there are several.
+/// Returns the table rows of a usage report grouped by `by`, followed by a total if there are several rows.
 pub(crate) fn rows(report: &GetUsageResponse, by: &[UsageDimension]) -> Vec<Vec<String>> {
     let cells = |row: &UsageRow| -> Vec<String> {
         let measures = [

@@ -49,7 +49,7 @@ pub(crate) fn row(worker: &WorkerInfo, now: SystemTime) -> Vec<String> {
 }
 
 fn free_slots(worker: &WorkerInfo) -> String {
-    // A worker that prefetches jobs can have more credits than slots.
+    // A worker that prefetches jobs can request more jobs (credits) than it has slots.
     let free = if worker.credits > worker.slots {
         format!("{}, {} at once", worker.credits, worker.slots)
     } else {

@@ -11,9 +11,10 @@ use crate::output::json;
 
 pub(crate) const HEADINGS: [&str; 7] = ["ID", "NAME", "STATE", "JOBS", "FINISHED", "FAILED", "STARTED"];
 
-/// The maximum number of indented levels. Deeper jobs are drawn at the last level's indentation.
+/// The maximum number of indentation levels in the tree of a workflow's jobs. Deeper jobs are drawn at the last level's
+/// indentation.
 const INDENTED_MAX: usize = 20;
-/// The maximum length of an error message next to a job, in characters.
+/// The maximum length of an error message next to a job in the tree of a workflow, in characters.
 const ERROR_CHARS: usize = 60;
 
 pub(crate) fn row(workflow: &WorkflowInfo, now: SystemTime) -> Vec<String> {
@@ -67,8 +68,8 @@ pub(crate) fn page(workflow: &WorkflowInfo, now: SystemTime) -> String {
     page
 }
 
-/// Draws the jobs as a tree, with each job under the last of its parents. Its other parents are listed on the job's
-/// line.
+/// Draws a workflow's jobs as a tree, with each job under the last of its parents. Its other parents are listed on the
+/// job's line.
 fn graph(members: &[MemberJob]) -> String {
     let index_of: HashMap<&str, usize> = members
         .iter()
@@ -138,7 +139,8 @@ fn name(job: &MemberJob) -> &str {
     if job.name.is_empty() { "?" } else { &job.name }
 }
 
-/// Describes a dependency, unless the tree already shows it. `above` is the parent under which the job is drawn.
+/// Describes a workflow job's dependency on `parent`, unless its position in the drawn tree already shows it. `above`
+/// is the parent under which the job is drawn.
 fn condition(parent: &muster_client::ParentJob, above: Option<&str>) -> Option<String> {
     let name = &parent.name;
     match parent.need {

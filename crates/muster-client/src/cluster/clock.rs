@@ -1,4 +1,4 @@
-//! Resetting cluster time.
+//! Resetting the cluster's clock, which determines when scheduled jobs start.
 
 use muster_proto::v1;
 use muster_proto::v1::cluster_service_client::ClusterServiceClient;
@@ -8,10 +8,11 @@ use crate::connection::rpc::rpc;
 use crate::error::Result;
 
 impl Client {
-    /// Resets cluster time to the nodes' clocks, provided that the clocks of a majority of voters agree.
+    /// Resets the cluster's clock, which determines when scheduled jobs start, to the nodes' system time, provided that
+    /// the clocks of a majority of voters agree.
     ///
-    /// Returns the number of milliseconds by which cluster time was ahead: negative if it was behind, and 0 if it was
-    /// correct. Safe to retry.
+    /// Returns the number of milliseconds by which the cluster's clock was ahead: negative if it was behind, and 0 if
+    /// it was correct. Safe to retry.
     pub async fn reset_clock(&self) -> Result<i64> {
         let response = self
             .call(rpc!(ClusterServiceClient::reset_clock), v1::ResetClockRequest {})

@@ -16,7 +16,7 @@ use crate::duration::optional;
 use crate::error::{Error, Result};
 use crate::jobs::views::{rfc3339, time};
 
-/// Delay before retrying an unreachable node.
+/// The delay before `Client::node_status` retries a node that it could not reach.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The status of the cluster, as seen by the responding node.
@@ -68,8 +68,8 @@ pub struct ClusterStatus {
     pub storage: StorageInfo,
     /// Memory usage of live jobs.
     pub memory: JobsMemory,
-    /// Offset in milliseconds of cluster time from the clocks of a majority of voters. Positive if cluster time is
-    /// ahead.
+    /// Offset in milliseconds of the cluster's clock, which determines when scheduled jobs start, from the system
+    /// clocks of a majority of voters. Positive if the cluster's clock is ahead.
     pub time_ahead_ms: Option<i64>,
 }
 
@@ -99,8 +99,8 @@ pub struct StorageInfo {
     /// True if the node's data was corrupt and is being recovered from the other nodes. The node does not vote or
     /// become leader until recovery is complete.
     pub refilling: bool,
-    /// The level of free disk space: `enough`, `low` (below the reserve), `out` (below a quarter of the reserve) or
-    /// `unknown`.
+    /// How much free disk space the node has: `enough`, `low` (below `disk_reserve_bytes`), `out` (below a quarter of
+    /// that reserve) or `unknown`.
     pub room: &'static str,
     /// Number of bytes that the node can still write.
     pub disk_free_bytes: u64,
@@ -160,17 +160,18 @@ pub struct MembershipChange {
     pub change: String,
     /// ID of the affected node. For a replacement, this is the new node.
     pub node_id: u64,
-    /// Time at which the change started, in cluster time.
+    /// Time at which the membership change started, according to the cluster's clock.
     #[serde(serialize_with = "rfc3339")]
     pub begun_at: Option<SystemTime>,
-    /// Time at which the change finished, in cluster time.
+    /// Time at which the membership change finished, according to the cluster's clock.
     #[serde(serialize_with = "rfc3339")]
     pub ended_at: Option<SystemTime>,
-    /// Status of the change: `under way`, `aborting`, `done` or `undone`.
+    /// Status of the membership change: `under way`, `aborting`, `done` or `undone` (rolled back).
     pub outcome: &'static str,
     /// The reason why the change was or is being aborted.
     pub reason: String,
-    /// Describes what the leader is currently waiting for. Only the leader reports this.
+    /// Describes what the membership change is currently waiting for, such as a new node catching up. Only the leader
+    /// reports this.
     pub stage: String,
 }
 
@@ -276,7 +277,7 @@ pub struct NewNode {
 pub struct JoinToken {
     /// The secret token to give to the new node. The cluster does not store it.
     pub token: String,
-    /// Time at which the token expires, in cluster time.
+    /// Time at which the token expires, according to the cluster's clock.
     pub expires_at: Option<SystemTime>,
 }
 

@@ -1,4 +1,4 @@
-//! Inspecting and activating feature levels.
+//! Inspecting and raising the cluster's feature level, which enables a new release's features after an upgrade.
 
 use muster_proto::v1;
 use muster_proto::v1::cluster_service_client::ClusterServiceClient;
@@ -9,14 +9,16 @@ use crate::connection::rpc::rpc;
 use crate::error::Result;
 use crate::jobs::fields::number;
 
-/// The feature levels of a cluster.
+/// The cluster's feature level, which determines the release whose features are enabled, and the levels that its
+/// members support.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct UpgradeInfo {
-    /// The active feature level.
+    /// The active feature level, which determines the release whose features the cluster has enabled.
     pub level: u32,
-    /// Highest feature level that all members support. `None` if any member's level is unknown.
+    /// Highest feature level that all members support, and to which the cluster can therefore be upgraded. `None` if
+    /// any member's level is unknown.
     pub level_possible: Option<u32>,
-    /// The version and supported level of each member.
+    /// The software version of each member, and the highest feature level that it supports.
     pub members: Vec<MemberLevel>,
 }
 
@@ -25,8 +27,8 @@ pub struct UpgradeInfo {
 pub struct MemberLevel {
     /// ID of the member.
     pub node_id: u64,
-    /// The member's software version and the highest level that it supports. `None` if the member has not responded
-    /// recently.
+    /// The member's software version and the highest feature level that it supports. `None` if the member has not
+    /// responded recently.
     pub understands: Option<(String, u32)>,
 }
 
@@ -45,7 +47,8 @@ impl From<v1::GetUpgradeResponse> for UpgradeInfo {
 }
 
 impl Client {
-    /// Returns the active feature level and the highest level that each member supports.
+    /// Returns the active feature level, which determines the release whose features are enabled, and the highest level
+    /// that each member supports.
     pub async fn upgrade_info(&self) -> Result<UpgradeInfo> {
         let response = self
             .query(rpc!(ClusterServiceClient::get_upgrade), v1::GetUpgradeRequest {})
@@ -53,7 +56,8 @@ impl Client {
         Ok(response.into())
     }
 
-    /// Activates a feature level, or the highest level that all members support if `level` is `None`.
+    /// Enables a new release's features by raising the cluster's feature level to `level`, or to the highest level that
+    /// all members support if `level` is `None`.
     ///
     /// Returns the previous level and the level that is now active. The call is safe to retry, but it cannot be undone.
     pub async fn upgrade(&self, level: Option<u32>) -> Result<(u32, u32)> {

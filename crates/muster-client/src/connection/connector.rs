@@ -17,7 +17,8 @@ use tower::Service;
 use crate::connection::rejection::{InspectedStream, Rejection};
 use crate::connection::tls::Tls;
 
-/// How long a connection can be stalled before it is closed, unless its link is known to be slow.
+/// How long a connection to a node can make no progress before the client closes it, unless the network link is known
+/// to be slow.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The keep-alive timeout for connections from a custom connector. Their traffic cannot be observed, so liveness
 /// depends on the response to an HTTP/2 ping, which queues behind all data in flight.
@@ -40,7 +41,7 @@ trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
 
-/// The HTTP/2 flow-control window of a stream. Streams carry frames of up to 16 MiB.
+/// The HTTP/2 flow-control window of a stream. A single message on a stream can be up to 16 MiB.
 const WINDOW: u32 = 8 << 20;
 
 /// The settings and shared state for connecting to one node.
@@ -51,7 +52,7 @@ pub(crate) struct NodeTransport {
     pub link: Arc<Link>,
     /// Timeout for establishing a connection.
     pub time: Duration,
-    /// Receives the reason if the node rejects the connection.
+    /// Receives the node's explanation if it rejects the connection, for example because it is at its connection limit.
     pub refusal: Rejection,
 }
 

@@ -8,13 +8,13 @@ use muster_proto::v1;
 use crate::error::{Error, Result};
 use crate::jobs::Enqueued;
 
-/// A request or response of the public API.
+/// A type-erased request or response of the public API, as passed to the test double that replaces the cluster.
 pub(crate) type Message = Box<dyn Any + Send>;
 
 pub(crate) trait Interceptor: Send + Sync {
     fn enqueue<'a>(&'a self, tenant: &'a str, spec: v1::JobSpec) -> BoxFuture<'a, Result<Enqueued>>;
 
-    /// Returns `None` if the request is not supported.
+    /// Responds to a client's request in place of the cluster. Returns `None` if this type of request is not supported.
     fn respond<'a>(&'a self, tenant: &'a str, request: Message) -> BoxFuture<'a, Result<Option<Message>>>;
 }
 

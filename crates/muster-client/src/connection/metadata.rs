@@ -100,8 +100,8 @@ impl fmt::Debug for Key {
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     tenant: MetadataValue<Ascii>,
-    /// Whether the application set the tenant explicitly. If it did not, the key may be valid only for a tenant other
-    /// than `default`.
+    /// Whether the application set the tenant explicitly. If it did not, the cluster selects the tenant from the API
+    /// key or certificate, which may be valid only for a tenant other than `default`.
     has_explicit_tenant: bool,
     key: Option<Key>,
     /// Whether the client presents a TLS certificate, which may identify the caller.
@@ -132,7 +132,7 @@ impl Caller {
         self
     }
 
-    /// Returns a caller with the same key for another tenant.
+    /// Returns a copy of the caller that uses the same API key, but whose calls apply to `tenant`.
     pub(crate) fn with_tenant(&self, tenant: &str) -> Result<Self> {
         Self::new(Some(tenant), self.key.clone())
     }
@@ -141,7 +141,8 @@ impl Caller {
         self.tenant.to_str().unwrap_or_default()
     }
 
-    /// Returns true if the cluster selects the tenant based on the key or the certificate.
+    /// Returns true if the application set no tenant, so that the cluster selects it from the API key or the client
+    /// certificate.
     pub(crate) fn leaves_tenant_open(&self) -> bool {
         (self.key.is_some() || self.has_certificate) && !self.has_explicit_tenant
     }

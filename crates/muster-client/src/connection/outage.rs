@@ -9,7 +9,7 @@ const LOG_DELAY: Duration = Duration::from_secs(1);
 /// Interval between warnings while an outage continues.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
-/// Tracks a period during which all nodes are failing.
+/// Tracks a period during which the client's calls fail on every node, to decide when to log a warning.
 #[derive(Debug, Default)]
 pub(crate) struct Outage {
     since: Option<Instant>,

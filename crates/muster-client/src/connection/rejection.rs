@@ -13,7 +13,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::connection::tls;
 
-/// Number of bytes at the start of a connection that are searched for a reason.
+/// The number of bytes at the start of a connection in which the client looks for the server's reason for rejecting the
+/// connection.
 const PREFIX_MAX: usize = 1 << 10;
 /// HTTP/2 constants: the length of a frame header, the type of a GOAWAY frame, and the offset of the debug data in its
 /// payload.
@@ -23,7 +24,7 @@ const DEBUG_DATA_OFFSET: usize = 8;
 /// The first two bytes of a TLS alert record.
 const TLS_ALERT: [u8; 2] = [21, 3];
 
-/// The reason why a node rejected a connection, which is set when the reason is received.
+/// A shared cell that receives a node's reason for rejecting a connection, if the node sends one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rejection(Arc<OnceLock<String>>);
 
@@ -40,11 +41,13 @@ impl Rejection {
     }
 }
 
-/// A stream wrapper that inspects the first bytes received for a rejection.
+/// Wraps a connection to a node, and looks in the first bytes received for the node's reason for rejecting the
+/// connection.
 pub(crate) struct InspectedStream<S> {
     stream: S,
     prefix: Vec<u8>,
-    /// Receives the reason. `None` once a reason was found or `PREFIX_MAX` bytes were inspected.
+    /// Receives the server's reason for rejecting the connection. `None` once a reason was found or `PREFIX_MAX` bytes
+    /// were inspected.
     refusal: Option<Rejection>,
 }
 
@@ -57,8 +60,9 @@ impl<S> InspectedStream<S> {
         }
     }
 
-    /// Replaces a write error with `Ok(fallback)` while the stream is being inspected. A server that closes a
-    /// connection immediately may have sent a reason, which is seen only if the client keeps reading until EOF.
+    /// Replaces a write error with `Ok(fallback)` while the server's first bytes are still being searched for a
+    /// rejection. A server that closes a connection immediately may have sent a reason, which is seen only if the
+    /// client keeps reading until EOF.
     fn suppress_write_error<T>(&self, written: Poll<io::Result<T>>, fallback: T) -> Poll<io::Result<T>> {
         match written {
             Poll::Ready(Err(_)) if self.refusal.is_some() => Poll::Ready(Ok(fallback)),
@@ -79,7 +83,8 @@ impl<S> InspectedStream<S> {
     }
 }
 
-/// Returns the reason for the rejection if the bytes are a TLS alert or an HTTP/1 response, or contain a GOAWAY frame.
+/// Returns the server's reason for rejecting a connection, if the first bytes that it sent are a TLS alert or an HTTP/1
+/// response, or contain a GOAWAY frame.
 fn rejection_text(prefix: &[u8]) -> Option<String> {
     let text = if prefix.starts_with(&TLS_ALERT) {
         return Some("this port requires TLS: use https://".to_owned());

@@ -15,7 +15,8 @@ use crate::jobs::stale_reads::Consistency;
 /// Maximum size of a response. Some lists exceed tonic's default limit of 4 MiB.
 pub(crate) const MESSAGE_MAX: usize = 64 << 20;
 
-/// Creates the `rpc` closure for the methods below, for example `rpc!(JobServiceClient::get_job)`.
+/// Creates a closure that sends one gRPC method over a channel, for the client's retrying helpers such as `query` and
+/// `change`. Example: `rpc!(JobServiceClient::get_job)`.
 macro_rules! rpc {
     ($service:ident::$method:ident) => {
         |channel, request| async move {
@@ -90,8 +91,8 @@ impl Client {
         self.send(Prefer::Leader, send).await
     }
 
-    /// Like `call`, but with an explicit deadline and attempt timeout. Also returns whether an earlier attempt received
-    /// no response and may have taken effect.
+    /// Performs a mutation that is safe to retry, like `call`, but with an explicit deadline and attempt timeout. Also
+    /// returns whether an earlier attempt received no response and may have taken effect.
     pub(crate) async fn call_until<Q: Clone + Send + 'static, A: 'static, F: RpcFuture<A>>(
         &self,
         deadline: Instant,

@@ -18,7 +18,8 @@ const TEXT_BYTES_MAX: usize = 2_900;
 /// The longest stack trace that fits into 16 KiB once it is encrypted.
 const DETAILS_BYTES_MAX: usize = 12_000;
 
-/// The context to which a ciphertext is bound: its data type, tenant and kind. Decryption fails in any other context.
+/// The context to which a ciphertext is bound: the type of data, the tenant and the job kind. Decryption fails in any
+/// other context.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Binding<'a> {
     pub what: DataType,
@@ -26,7 +27,7 @@ pub(crate) struct Binding<'a> {
     pub kind: &'a str,
 }
 
-/// The types of data that are encrypted.
+/// The types of job data that the client encrypts.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum DataType {
     Payload,
@@ -45,8 +46,8 @@ pub(crate) enum Encrypted {
     Altered { key: String },
 }
 
-/// Returns the placeholder kind to which an event's payload is bound, because the jobs that will receive it are not
-/// known at encryption time. The result is never a valid kind name.
+/// Returns the placeholder job kind under which an event's payload is encrypted, because the jobs that will receive it
+/// are not known at encryption time. The result is never a valid kind name.
 pub(crate) fn event_kind(name: &str) -> String {
     format!("event:{name}")
 }
@@ -64,7 +65,8 @@ impl Codec {
         self.0.is_some()
     }
 
-    /// Encrypts the payloads of a job and its cleanup job. `tenant` applies if the job does not specify one.
+    /// Encrypts the payloads of a job and of the cleanup job that runs if it is cancelled. `tenant` applies if the job
+    /// does not specify one.
     pub(crate) fn seal_job(&self, tenant: &str, job: &mut v1::JobSpec) -> Result<()> {
         let (Some(keyring), Some(payload)) = (&self.0, &mut job.payload) else {
             return Ok(());
@@ -124,7 +126,8 @@ impl Codec {
         Ok((plain.slice(1 + length..), plain_content_type))
     }
 
-    /// Decrypts a job's payload, which may be bound to the event that is named in the job's metadata.
+    /// Decrypts a job's payload. If the metadata names an event, the payload may have been encrypted for that event
+    /// instead of for the job's kind.
     pub(crate) fn open_job_payload(
         &self,
         tenant: &str,

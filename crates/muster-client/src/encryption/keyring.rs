@@ -18,7 +18,7 @@ use crate::error::{Error, Result};
 use crate::secret_file;
 
 const KEY_BYTES: usize = 32;
-/// Derives the nonce key from an encryption key.
+/// The HMAC label with which the key that generates nonces is derived from an encryption key.
 const NONCE_KEY_LABEL: &[u8] = b"muster nonce key";
 /// Maximum length of a key ID, which appears in content types and in encrypted text.
 const ID_BYTES_MAX: usize = 32;
@@ -36,7 +36,8 @@ struct Keys {
     current: String,
     by_id: BTreeMap<String, LessSafeKey>,
     digest: hmac::Key,
-    /// Derived from the current key, so that the holder of a retired keyring cannot predict nonces.
+    /// The key that generates nonces. It is derived from the current encryption key, so that the holder of a retired
+    /// keyring cannot predict nonces.
     nonce: hmac::Key,
 }
 
@@ -48,7 +49,7 @@ struct Stored {
     current: String,
     /// All encryption keys, by ID.
     keys: BTreeMap<String, String>,
-    /// The key for the digests with which the cluster detects retries.
+    /// The key for the payload digests with which the cluster recognises a retried call.
     digest: String,
 }
 
@@ -123,8 +124,8 @@ impl Keyring {
         &self.0.current
     }
 
-    /// Encrypts `plain` with the current key. The output is deterministic for the same binding, `discriminator` and
-    /// plaintext. Returns `None` if the plaintext is too long.
+    /// Encrypts `plain` with the current key. The output is deterministic for the same `binding` (data type, tenant and
+    /// job kind), `discriminator` and plaintext. Returns `None` if the plaintext is too long.
     pub(crate) fn seal(&self, binding: Binding<'_>, discriminator: &str, mut plain: Vec<u8>) -> Option<Sealed> {
         let key = self.0.by_id.get(&self.0.current)?;
         let binding = associated_data(binding);
@@ -231,8 +232,8 @@ fn read_stored(path: &Path) -> Result<Stored> {
     serde_json::from_slice(&bytes).map_err(|error| invalid(path, &malformed(&error)))
 }
 
-/// Describes a parse error without quoting the file's contents, which serde's own message does for a value of the wrong
-/// type.
+/// Describes a parse error in a keyring file without revealing the file's contents. serde's own message would quote a
+/// value of the wrong type.
 fn malformed(error: &serde_json::Error) -> String {
     if !error.is_data() {
         return format!("not valid JSON: {error}");

@@ -1,4 +1,4 @@
-//! Checks the test vectors that the clients in all languages share.
+//! Checks the encryption test vectors that the clients in all languages share.
 
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 
@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::codec::{Codec, Encrypted};
 use crate::Keyring;
 
-/// Returns the codec for the vectors' keyring, and the entries of the named section.
+/// Returns a codec with the keyring of the shared encryption test vectors, and the vectors in the section `name`.
 fn section(name: &str) -> (Codec, Vec<Value>) {
     let vectors = include_str!("../../../../sdks/conformance/encryption-vectors.json");
     let vectors: Value = serde_json::from_str(vectors).unwrap();

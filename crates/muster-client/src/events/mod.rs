@@ -62,7 +62,7 @@ impl Event {
         self
     }
 
-    /// Sets the payload that the event's jobs receive.
+    /// Sets the event's payload, which is delivered to the jobs that the event creates or unblocks.
     pub fn payload(mut self, data: impl Into<Bytes>, content_type: impl Into<String>) -> Self {
         (self.payload.data, self.payload.content_type) = (data.into(), content_type.into());
         self
@@ -74,7 +74,8 @@ impl Event {
         Ok(self.payload(data, JSON))
     }
 
-    /// Adds a metadata entry, which rule filters match against and which the rules' jobs receive.
+    /// Adds a metadata entry. The filters of event rules match against it, and the jobs that those rules create receive
+    /// it.
     ///
     /// At most 16 entries and 1 KiB in total are allowed. Metadata is never encrypted.
     pub fn metadata(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
@@ -82,8 +83,8 @@ impl Event {
         self
     }
 
-    /// Sets how long to retain the event for jobs that are enqueued later, up to 24 hours. Defaults to 10 minutes if
-    /// the event has a key; otherwise, the event is not retained.
+    /// Sets how long to retain the event, so that jobs that are enqueued later and wait for it still receive it. At
+    /// most 24 hours. Defaults to 10 minutes if the event has a key; otherwise, the event is not retained.
     pub fn keep_for(mut self, time: Duration) -> Self {
         self.keep_for = Some(time);
         self
@@ -99,7 +100,7 @@ pub struct Published {
     /// True if the event had already been published, possibly by an earlier try of this call whose response was lost.
     /// In that case, `jobs` and `woken` are empty.
     pub existed: bool,
-    /// Maps the name of each matching rule to the ID of the job that it created.
+    /// Maps the name of each event rule that matched the event to the ID of the job that the rule created.
     pub jobs: BTreeMap<String, String>,
     /// Number of jobs that were waiting for the event.
     pub woken: u32,
@@ -182,7 +183,7 @@ pub struct ReceivedEvent {
     pub name: String,
     /// ID of the event.
     pub id: String,
-    /// The event's payload. Empty in lists.
+    /// The event's payload. Empty if the job was returned as part of a list of jobs.
     #[serde(skip)]
     pub payload: Bytes,
     /// Media type of the payload.

@@ -58,7 +58,7 @@ pub struct EventRuleInfo {
     pub name: String,
     /// Name of the events that the rule matches.
     pub event: String,
-    /// Entries that must be present in an event's metadata.
+    /// Entries that must be present in an event's metadata for the rule to match.
     pub filter: BTreeMap<String, String>,
     /// The job that the rule enqueues.
     pub job: NextJob,

@@ -19,11 +19,11 @@ pub enum AttemptEnd {
     Failed,
     /// The attempt exceeded its timeout.
     TimedOut,
-    /// The worker was lost.
+    /// The worker crashed or lost its connection during the attempt.
     Crashed,
     /// The worker handed the job back without finishing it.
     HandedBack,
-    /// The handler snoozed the job.
+    /// The handler snoozed the job, asking for it to run again after a delay.
     Snoozed,
     /// The handler reported that a downstream service is throttling requests.
     Throttled,

@@ -15,7 +15,7 @@ use crate::jobs::id::JobId;
 use crate::jobs::states::JobState;
 use crate::limits::LimitLevel;
 
-/// Maximum number of job IDs per call.
+/// Maximum number of job IDs in one cancellation request.
 const IDS_MAX: usize = 1_000;
 
 /// The outcome of a cancellation request.
@@ -25,7 +25,7 @@ const IDS_MAX: usize = 1_000;
 pub enum CancelOutcome {
     /// The job was not running, or its handler stopped as requested.
     Cancelled,
-    /// The handler completed successfully despite the request.
+    /// The job's handler completed successfully despite the cancellation request.
     Succeeded,
     /// The job was cancelled, but its last attempt never reported an outcome. The attempt's side effects may or may not
     /// have occurred.

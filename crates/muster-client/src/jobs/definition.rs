@@ -8,7 +8,7 @@ use crate::encryption::marker;
 use crate::error::{Error, Result};
 use crate::jobs::options::Enqueue;
 
-/// Media type of typed payloads.
+/// Media type of the payloads of jobs that implement the `Job` trait.
 pub(crate) const JSON: &str = "application/json";
 
 /// A kind of job. The type's fields are the job's arguments, and are serialised as JSON.

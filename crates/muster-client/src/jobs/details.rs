@@ -17,10 +17,11 @@ use crate::jobs::views::JobInfo;
 
 /// The metadata key whose value is `true` for a job in debug mode.
 pub(crate) const DEBUG: &str = "muster-debug";
-/// The metadata key that holds the ID of the job that a replay was created from.
+/// The metadata key that holds the ID of the original job, on a job that was created by replaying it.
 pub(crate) const REPLAY_OF: &str = "muster-replay-of";
 
-/// A job with additional properties. Returned by [`Client::get_details`].
+/// A job together with its enqueuer, its checkpoint and other properties that job lists omit. Returned by
+/// [`Client::get_details`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JobDetails {
@@ -30,9 +31,11 @@ pub struct JobDetails {
     pub compressed_bytes: Option<u64>,
     /// Name of the API key or user that enqueued the job. `None` if the caller did not authenticate.
     pub enqueued_by: Option<String>,
-    /// The checkpoint that the next attempt would receive. Empty once the job has finished.
+    /// The progress that an attempt last saved, from which the next attempt would resume. Empty once the job has
+    /// finished.
     pub checkpoint: Bytes,
-    /// The delays of a list backoff, for which [`JobInfo::backoff`] is `None`. Empty for other policies.
+    /// The retry delays, if the job's backoff policy is an explicit list, in which case [`JobInfo::backoff`] is `None`.
+    /// Empty for other policies.
     pub backoff_list: Vec<Duration>,
 }
 
@@ -51,7 +54,8 @@ impl JobInfo {
 }
 
 impl Client {
-    /// Like [`Client::get`], but also returns the enqueuer, the checkpoint and a list backoff, and decompresses the payload.
+    /// Like [`Client::get`], but also returns who enqueued the job, its saved checkpoint and its list of retry delays,
+    /// and decompresses the payload.
     pub async fn get_details(&self, id: JobId) -> Result<JobDetails> {
         Ok(self.read_details(id, Consistency::Linearizable).await?.0)
     }
@@ -98,7 +102,7 @@ impl Client {
 }
 
 impl StaleReads<'_> {
-    /// Returns a job with additional properties. See [`Client::get_details`].
+    /// Returns a job with its enqueuer, checkpoint and retry delays, possibly out of date. See [`Client::get_details`].
     pub async fn get_details(&self, id: JobId) -> Result<Stale<JobDetails>> {
         self.client.read_details(id, Consistency::Stale).await.map(Stale::new)
     }

@@ -26,19 +26,22 @@ pub struct JobExplanation {
     pub reasons: Vec<WaitReason>,
     /// The worker session that is running the job, if any.
     pub holder: Option<AttemptHolder>,
-    /// Position of the job among the available jobs in its lane. `None` unless the job is available.
+    /// Position of the job among the available jobs with the same routing, cost and limit keys. `None` unless the job
+    /// is available.
     pub position: Option<LanePosition>,
-    /// The tenant's work that is ahead of this job. `None` unless the job is available and a worker accepts it.
+    /// How many of the tenant's jobs will start before this job, and the estimated wait. `None` unless the job is
+    /// available and a worker accepts it.
     pub backlog: Option<Backlog>,
-    /// The tenant's fair-share position within the largest group of equivalent workers that accept the job. `None` if
-    /// no worker accepts the job.
+    /// The tenant's weight and rank among the tenants that compete for the job's workers, taken from the largest group
+    /// of equivalent workers that accept the job. `None` if no worker accepts the job.
     pub share: Option<TenantShare>,
     /// Number of connected workers that meet each of the job's requirements. `None` once the job has finished.
     pub workers: Option<WorkerMatch>,
     /// Expected start time, assuming that conditions do not change. `None` if the time is unknown or the job is already
     /// running.
     pub expected_start: Option<SystemTime>,
-    /// The worker session that is reserving free slots for the tenant's next job that needs as many slots as this one.
+    /// The worker session, if any, that is holding back its free slots until it has enough for a job of this size. It
+    /// will run the tenant's next such job.
     pub gatherer: Option<AttemptHolder>,
 }
 
@@ -50,28 +53,29 @@ pub enum WaitReason {
     NotDue {
         /// Time at which the job becomes due.
         at: Option<SystemTime>,
-        /// True if the job is waiting for a retry backoff rather than for a requested delay.
+        /// True if the job is waiting for a retry backoff rather than for a delay that was requested at enqueue.
         backoff: bool,
     },
     /// An earlier job with the same ordering key has not finished.
     Ordering(OrderingWait),
     /// No connected worker accepts the job. [`JobExplanation::workers`] shows which requirement is not met.
     NoWorker,
-    /// The only workers that meet the job's requirements have a build that a rollout excludes.
+    /// The only workers that meet the job's requirements run a build (application version) that a rollout excludes for
+    /// this job.
     OtherBuild {
-        /// Number of excluded workers.
+        /// Number of workers that meet the job's requirements but whose build the rollout excludes.
         workers: u64,
     },
     /// The job's queue or kind is paused.
     Paused {
-        /// Either [`LimitLevel::Queue`] or [`LimitLevel::Kind`].
+        /// Whether a queue or a kind is paused: either [`LimitLevel::Queue`] or [`LimitLevel::Kind`].
         level: LimitLevel,
-        /// Name of the queue or kind.
+        /// Name of the paused queue or kind.
         name: String,
         /// The reason given when the queue or kind was paused.
         note: String,
     },
-    /// A limit prevents the job from starting.
+    /// A rate limit, a concurrency limit or a throttle prevents the job from starting.
     Limit(Box<LimitWait>),
     /// Workers accept the job, but none of them has enough free slots.
     NoSlot,
@@ -86,9 +90,9 @@ pub enum WaitReason {
     },
     /// The job's parents in its workflow have not all finished.
     Parents {
-        /// Number of unfinished parents.
+        /// Number of jobs in the workflow that this job depends on and that have not finished.
         count: u32,
-        /// IDs and states of up to 20 unfinished parents.
+        /// IDs and states of up to 20 unfinished jobs that this job depends on.
         first: Vec<(String, JobState)>,
     },
     /// A reason that this version of the client does not recognise.
@@ -114,13 +118,14 @@ pub struct UniqueKeyWait {
 pub struct OrderingWait {
     /// The ordering key.
     pub ordering_key: String,
-    /// ID of the dead job that blocks the key, if any. Redrive that job or release the key to continue.
+    /// ID of the dead job that blocks the ordering key, if any. Redrive that job or release the key to let later jobs
+    /// run.
     pub held_by: Option<String>,
-    /// ID of the first live job with this key.
+    /// ID of the earliest unfinished job with this ordering key.
     pub first: Option<String>,
-    /// State of the first live job with this key.
+    /// State of the earliest unfinished job with this ordering key.
     pub first_state: JobState,
-    /// Number of live jobs with this key that are ahead of this job.
+    /// Number of unfinished jobs with this ordering key that must run before the job being explained.
     pub before: u64,
 }
 
@@ -134,7 +139,7 @@ pub enum LimitCause {
     Rate,
     /// A worker reported that a downstream service is throttling requests.
     Throttled,
-    /// The job's cost exceeds the burst, so the job can never start under this rule.
+    /// The job needs more tokens than the rate limit's burst size, so it can never start under this limit.
     TooCostly,
 }
 
@@ -155,23 +160,25 @@ impl LimitCause {
 pub struct LimitWait {
     /// The scope of the limit.
     pub level: LimitLevel,
-    /// Name of the queue, kind or key. Empty at the cluster and tenant levels.
+    /// Name of the queue, kind or limit key to which the limit applies. Empty at the cluster and tenant levels.
     pub name: String,
     /// The reason why the limit blocks the job.
     pub cause: LimitCause,
     /// Time at which the limit next admits a job, which is not necessarily this job.
     pub opens_at: Option<SystemTime>,
-    /// The rule that applies. `None` for a throttled key that has no rule.
+    /// The configured rate and concurrency limits that apply. `None` for a limit key that is throttled but has no
+    /// configured limit.
     pub rule: Option<Limit>,
     /// Number of tokens that the job needs from this rate limit to start.
     pub cost: u32,
-    /// Number of tokens that are currently available. `None` if no rate limit applies.
+    /// Number of tokens that the rate limit currently has available. `None` if no rate limit applies.
     pub tokens: Option<u32>,
     /// Number of running jobs that count towards the limit.
     pub running: u64,
     /// Number of available jobs that are subject to this limit, regardless of what they are waiting for.
     pub waiting: u64,
-    /// True if the job is on this limit's wait list. Any other limits in the explanation also block the job.
+    /// True if the job is on this limit's wait list, so the scheduler reconsiders it when this limit has capacity. Any
+    /// other limits in the explanation also block the job.
     pub parked: bool,
     /// If the concurrency limit has been reached, the IDs of up to 20 running jobs that count towards it.
     pub holders: Vec<String>,
@@ -184,7 +191,7 @@ pub struct AttemptHolder {
     pub session_id: String,
     /// Name of the worker.
     pub worker: String,
-    /// ID of the node that holds the session.
+    /// ID of the node to which the worker is connected.
     pub node_id: u64,
 }
 
@@ -192,17 +199,18 @@ pub struct AttemptHolder {
 /// labels, cost and limit keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LanePosition {
-    /// Number of jobs ahead of this job in the lane.
+    /// Number of available jobs with the same routing, cost and limit keys that will start before the job being
+    /// explained.
     pub before: u64,
-    /// Total number of jobs in the lane.
+    /// Total number of available jobs with the same routing, cost and limit keys as the job being explained.
     pub available: u64,
 }
 
-/// The work that is ahead of a job on the workers that accept it. It covers the job's tenant, or only the job's queue
-/// if that queue has a weight.
+/// The jobs that will start before a given job on the workers that accept it, and the resulting wait. It covers the
+/// job's tenant, or only the job's queue if that queue has a weight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backlog {
-    /// Number of available jobs of all kinds that are ahead of the job.
+    /// Number of available jobs, of any kind, that will start before the job being explained.
     pub before: u64,
     /// Estimated time until the job starts.
     ///
@@ -212,25 +220,26 @@ pub struct Backlog {
     pub wait: Option<Duration>,
 }
 
-/// A tenant's position in fair sharing.
+/// A tenant's weight and rank among the tenants that share the same workers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TenantShare {
-    /// Weight of the tenant.
+    /// The tenant's weight, which determines its share of the workers relative to other tenants.
     pub weight: u32,
     /// Number of tenants that compete for the same workers, including this tenant.
     pub tenants: u64,
     /// Sum of the competing tenants' weights. `None` if there are too many tenants to examine.
     pub weights: Option<u64>,
-    /// Number of tenants that will be served before this tenant. `None` if there are too many to count.
+    /// Number of competing tenants whose jobs will be given a worker before this tenant's. `None` if there are too many
+    /// to count.
     pub before: Option<u64>,
     /// The weight of the job's queue (100 if it has none), and the sum of the weights of the tenant's queues that have
     /// available jobs. `None` if none of the tenant's queues has a weight.
     pub queue: Option<(u32, u64)>,
-    /// Number of tenants in `before` that are ahead because they are using fewer than their guaranteed slots, while
-    /// this tenant is not. `None` if there are too many to count.
+    /// Number of the tenants counted in `before` that go first because they are using fewer than their guaranteed
+    /// worker slots, while this tenant is not. `None` if there are too many to count.
     pub before_by_guarantee: Option<u64>,
-    /// The number of slots guaranteed to the tenant, and the number that its running jobs occupy. `None` if the tenant
-    /// has no guarantee.
+    /// The number of worker slots guaranteed to the tenant, and the number that its running jobs occupy. `None` if the
+    /// tenant has no guarantee.
     pub guarantee: Option<(u32, u64)>,
 }
 
@@ -238,27 +247,30 @@ pub struct TenantShare {
 /// includes only the sessions that also passed the earlier checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WorkerMatch {
-    /// Number of connected sessions.
+    /// Number of connected worker sessions, whether or not they meet the job's requirements.
     pub open: u64,
-    /// Number of sessions that serve the job's tenant.
+    /// Number of worker sessions that serve the job's tenant.
     pub tenant: u64,
-    /// Number of sessions that also serve the job's queue.
+    /// Number of worker sessions that serve the job's tenant and queue.
     pub queue: u64,
-    /// Number of sessions that also handle the job's kind.
+    /// Number of worker sessions that serve the job's tenant and queue, and handle its kind.
     pub kind: u64,
-    /// Number of sessions that also accept the job's schema version.
+    /// Number of worker sessions that match the job's tenant, queue and kind, and accept its schema version.
     pub version: u64,
-    /// Number of sessions that also have the job's required labels.
+    /// Number of worker sessions that match the job's tenant, queue, kind and schema version, and have its required
+    /// labels.
     pub labels: u64,
-    /// Number of sessions that also have enough slots in total, and therefore accept the job.
+    /// Number of worker sessions that accept the job: they meet all of its other requirements and have enough slots in
+    /// total.
     pub accept: u64,
-    /// Number of accepting sessions that are draining and take no new jobs.
+    /// Number of worker sessions that could run the job but are draining and take no new jobs.
     pub quiet: u64,
-    /// Number of jobs that the accepting sessions are running.
+    /// Number of jobs that are running on the worker sessions that could run this job.
     pub running: u64,
-    /// Total number of free slots in the accepting sessions.
+    /// Total number of free slots in the worker sessions that could run the job.
     pub free: u64,
-    /// Largest number of free slots in any accepting session, excluding a session that is reserving slots.
+    /// Largest number of free slots in one worker session that could run the job, excluding a session that is reserving
+    /// its slots for a multi-slot job.
     pub most_free: u64,
 }
 

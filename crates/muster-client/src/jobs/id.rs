@@ -29,7 +29,7 @@ impl JobId {
         Self(uuid::Builder::from_unix_timestamp_millis(millis, &random).into_uuid())
     }
 
-    /// Returns the ID that is `steps` after this one.
+    /// Derives another job ID by adding `steps` to the random bits of this one.
     ///
     /// An application that derives its job IDs from one base ID produces the same IDs when it runs again.
     #[must_use]

@@ -41,9 +41,10 @@ use crate::jobs::views::{JobInfo, JobPage};
 use crate::producer::Entry;
 use crate::spans;
 
-/// Maximum number of jobs in an all-or-nothing call.
+/// Maximum number of jobs in one atomic (all-or-nothing) enqueue call.
 const MANY_MAX: usize = 10_000;
-/// Maximum duration of each call during a wait, so that an unresponsive node is detected.
+/// Maximum duration of each long-poll call while the client waits for a job to finish, so that an unresponsive node is
+/// detected.
 const WAIT_SLICE: Duration = Duration::from_secs(20);
 
 /// The result of a successful enqueue. The job has been synced to disk on a majority of nodes.
@@ -196,7 +197,7 @@ impl Client {
         })
     }
 
-    /// Builds the producer entry for a job, encrypting the payload if the client has a keyring.
+    /// Prepares a job for the client's send queue, encrypting the payload if the client has a keyring.
     fn entry(&self, id: JobId, mut spec: v1::JobSpec) -> Result<Entry> {
         self.codec().seal_job(self.tenant(), &mut spec)?;
         Ok(Entry::new(id, spec))
@@ -243,8 +244,8 @@ impl Client {
         self.submit(id, spec, deadline).await
     }
 
-    /// Enqueues multiple jobs and returns one result per job, in input order. The jobs share frames with those of other
-    /// callers.
+    /// Enqueues multiple jobs and returns one result per job, in input order. The jobs are sent in the same batched
+    /// messages as those of other callers.
     pub async fn enqueue_many<J: Job>(&self, jobs: impl IntoIterator<Item = J>) -> Result<Vec<Result<JobHandle<J>>>> {
         let (mut specs, mut owners) = (Vec::new(), Vec::new());
         for job in jobs {
@@ -481,7 +482,8 @@ impl Client {
         self.send_redrive(id, new_id.to_string()).await
     }
 
-    /// Redrives a job. If `new_id` is empty, the server derives the new ID deterministically.
+    /// Runs a finished job again as a new job with the ID `new_id`. If `new_id` is empty, the server derives the new ID
+    /// deterministically.
     async fn send_redrive(&self, id: JobId, new_id: String) -> Result<Enqueued> {
         let message = v1::RedriveJobRequest {
             id: id.to_string(),
@@ -551,8 +553,8 @@ impl Watch {
         }
     }
 
-    /// Drops the stream so that it is reopened. The delay prevents a busy loop if a node closes every stream
-    /// immediately.
+    /// Drops the watch stream, so that the next read reopens it. The delay prevents a busy loop if a node closes every
+    /// stream immediately.
     async fn reopen(&mut self) {
         self.stream = None;
         tokio::time::sleep(crate::connection::members::jittered(Duration::from_millis(100))).await;

@@ -14,7 +14,7 @@ use crate::history::JobSearch;
 use crate::jobs::id::JobId;
 use crate::jobs::views::JobInfo;
 
-/// Maximum number of job IDs per call.
+/// Maximum number of job IDs in one request to run jobs early or to delete them.
 const IDS_MAX: usize = 1_000;
 
 /// A job that a bulk operation did not change, with the reason.
@@ -31,7 +31,7 @@ pub struct RefusedJob {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ChangedJobs {
-    /// Number of jobs that are now in the requested state.
+    /// Number of jobs that are now due or deleted, as the operation requested.
     pub changed: u64,
     /// The requested jobs that could not be changed.
     pub refused: Vec<RefusedJob>,
@@ -110,7 +110,8 @@ impl Client {
         }
     }
 
-    /// Sends one request, adds its results to `done`, and returns the token of the next page.
+    /// Sends one request to make jobs due immediately, adds its results to `done`, and returns the token of the next
+    /// page.
     async fn send_run_now(&self, message: v1::RunJobsNowRequest, done: &mut ChangedJobs) -> Result<String> {
         let response = self.change(rpc!(JobServiceClient::run_jobs_now), message).await?;
         done.add(response.changed, response.refused);
@@ -172,7 +173,8 @@ struct WatchJobs {
     client: Client,
     filter: v1::JobFilter,
     stream: Option<tonic::Streaming<v1::WatchJobsResponse>>,
-    /// A received update that has not been yielded yet. It is yielded after any `Missed` event from the same message.
+    /// A job update that was received but not yet returned to the caller. It is returned after any `Missed` event from
+    /// the same message.
     next: Option<v1::Job>,
     finished: bool,
 }
@@ -223,8 +225,8 @@ impl WatchJobs {
         Ok(())
     }
 
-    /// Drops the stream so that it is reopened. The delay prevents a busy loop if a node closes every stream
-    /// immediately.
+    /// Drops the watch stream, so that the next read reopens it. The delay prevents a busy loop if a node closes every
+    /// stream immediately.
     async fn reopen(&mut self) {
         self.stream = None;
         tokio::time::sleep(crate::connection::members::jittered(Duration::from_millis(100))).await;

@@ -37,7 +37,7 @@ pub enum OrderingPolicy {
     Strict,
 }
 
-/// When a job may start.
+/// The earliest time at which a job may start: a timestamp, or a delay after it is enqueued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Start {
     At(SystemTime),
@@ -101,8 +101,8 @@ impl Enqueue {
 
     /// Sets the tenant that owns the job. Defaults to the client's tenant.
     ///
-    /// This is the most efficient way to enqueue for many tenants, because one client's jobs share frames regardless of
-    /// tenant. They also wait in the same send queue, so give a bulk import its own client with
+    /// This is the most efficient way to enqueue for many tenants, because one client batches its jobs into shared
+    /// messages regardless of tenant. They also wait in the same send queue, so give a bulk import its own client with
     /// [`Client::with_tenant`](crate::Client::with_tenant).
     pub fn tenant(mut self, tenant: impl Into<String>) -> Self {
         self.tenant = Some(tenant.into());
@@ -431,7 +431,8 @@ impl Enqueue {
         }
     }
 
-    /// Converts the options to a job specification. `queue` is used if the options do not set a queue.
+    /// Converts the options to the protobuf job specification that is sent to the cluster. `queue` is used if the
+    /// options do not set a queue.
     fn into_spec(
         self,
         kind: String,
@@ -543,7 +544,8 @@ fn with_tags(mut metadata: HashMap<String, String>, tags: &[String]) -> Result<H
     }
 }
 
-/// Builds the specification of a cleanup job, without an ID, because the cluster assigns it.
+/// Builds the specification of the cleanup job that runs when another job is cancelled. It has no ID, because the
+/// cluster assigns one.
 fn on_cancel(next: Box<(RawJob, Enqueue)>) -> Result<Box<v1::JobSpec>> {
     let (job, options) = *next;
     let id_given = options.id.is_some();

@@ -23,13 +23,13 @@ pub enum Origin {
     Schedule,
     /// The job was created by another job's handler.
     Parent,
-    /// The job is a batch callback.
+    /// The job is a callback that a batch of jobs enqueued to report on its outcome.
     Callback,
     /// The job was created by an event rule.
     Event,
     /// The job was created by replaying a finished job.
     Replay,
-    /// The job is the notification of an alert rule.
+    /// The job was created by an alert rule to deliver its notification.
     Alert,
 }
 

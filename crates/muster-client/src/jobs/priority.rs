@@ -16,7 +16,7 @@ use crate::jobs::fields::text;
 use crate::jobs::id::JobId;
 use crate::jobs::states::Priority;
 
-/// Maximum number of job IDs per call.
+/// Maximum number of job IDs in one request to change priorities.
 const IDS_MAX: usize = 1_000;
 const DEFAULT_AGING: Duration = Duration::from_secs(30);
 
@@ -24,8 +24,9 @@ const DEFAULT_AGING: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PriorityOrder {
-    /// Jobs start in order of `available_at + level × aging`, so no job starves. The aging interval ranges from 1
-    /// millisecond to 31 days. This is the default, with an interval of 30 seconds.
+    /// Jobs start in order of `available_at + level × aging`, where `level` grows as the priority falls, so a job gains
+    /// precedence as it waits and none starves. The aging interval ranges from 1 millisecond to 31 days. This is the
+    /// default, with an interval of 30 seconds.
     Aging(Duration),
     /// Jobs with a higher priority always start first, however long other jobs have waited.
     Strict,

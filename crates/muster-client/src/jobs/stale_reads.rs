@@ -32,7 +32,7 @@ impl Consistency {
     }
 }
 
-/// The result of a read and, for a stale read, its freshness.
+/// The result of a read and, for a stale read, the node's report of how out of date the result may be.
 pub(crate) type WithFreshness<T> = (T, Option<v1::Freshness>);
 
 /// The result of a stale read, with information about how out of date it may be.
@@ -40,12 +40,13 @@ pub(crate) type WithFreshness<T> = (T, Option<v1::Freshness>);
 pub struct Stale<T> {
     /// The value that the node returned.
     pub value: T,
-    /// The value reflects all log entries up to this index.
+    /// Index of the last Raft log entry that the node had applied when it served the read.
     pub applied_index: u64,
     /// Upper bound on staleness: the value reflects every write that was acknowledged more than this long ago,
     /// regardless of clock skew. `None` if the node could not determine a bound.
     pub age: Option<Duration>,
-    /// Timestamp of the last log entry that the value reflects, in cluster time.
+    /// Timestamp of the last log entry that the node had applied when it served the read, according to the cluster's
+    /// clock.
     pub applied_at: Option<SystemTime>,
     /// ID of the node that served the read.
     pub node_id: u64,
@@ -103,7 +104,8 @@ impl Client {
 }
 
 impl StaleReads<'_> {
-    /// Returns one job. A job that was enqueued very recently may not be found yet.
+    /// Returns one job from the responding node's local state. A job that was enqueued very recently may not be found
+    /// yet.
     pub async fn get(&self, id: JobId) -> Result<Stale<JobInfo>> {
         self.client.read_job(id, Consistency::Stale).await.map(Stale::new)
     }
@@ -135,7 +137,7 @@ impl StaleReads<'_> {
         self.client.read_queues(Consistency::Stale).await.map(Stale::new)
     }
 
-    /// Returns one tenant.
+    /// Returns the tenant called `name`, from the responding node's local state.
     pub async fn get_tenant(&self, name: &str) -> Result<Stale<TenantInfo>> {
         let result = self.client.read_tenant(name, Consistency::Stale).await;
         result.map(Stale::new)
@@ -146,7 +148,8 @@ impl StaleReads<'_> {
         self.client.read_tenants(Consistency::Stale, None).await.map(Stale::new)
     }
 
-    /// Lists the `count` tenants (1 to 1,000) with the most running slots. Ties are ordered by available jobs, then by name.
+    /// Lists the `count` tenants (1 to 1,000) whose running jobs occupy the most worker slots. Ties are ordered by
+    /// available jobs, then by name.
     pub async fn busiest_tenants(&self, count: u32) -> Result<Stale<Vec<TenantInfo>>> {
         self.client
             .read_tenants(Consistency::Stale, Some(count))

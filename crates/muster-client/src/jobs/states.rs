@@ -18,7 +18,8 @@ pub enum JobState {
     /// The job is due, but is waiting for an earlier job with the same ordering key, the holder of its unique key, its
     /// workflow dependencies, or an event.
     Blocked,
-    /// The job can start as soon as a worker is free and its tenant's share and its limits allow.
+    /// The job is ready, and can start as soon as a worker is free and its tenant's fair share and its rate and
+    /// concurrency limits allow.
     Available,
     /// A worker holds the job's lease and is running it.
     Running,

@@ -35,7 +35,7 @@ impl UniqueUntil {
         })
     }
 
-    /// Returns `None` if the setting is unspecified.
+    /// Converts the protobuf fields that specify how long a job holds its unique key. Returns `None` if neither is set.
     pub(crate) fn from_proto(until: v1::UniqueUntil, hold_for: Option<prost_types::Duration>) -> Option<Self> {
         match until {
             v1::UniqueUntil::Finished => Some(Self::Finished),
@@ -55,8 +55,9 @@ pub enum OnConflict {
     Reject,
     /// The call returns the job that holds the key and changes nothing.
     ReturnExisting,
-    /// The new payload replaces that of the waiting job, which keeps its scheduled time. If the job that holds the key
-    /// is running, the call creates one job that waits for it to finish, and later calls update that waiting job.
+    /// The new job's payload replaces that of the waiting job with the same unique key, which keeps its scheduled time.
+    /// If the job that holds the key is running, the call creates one job that waits for it to finish, and later calls
+    /// update that waiting job.
     Replace,
     /// Like [`Self::Replace`], but the waiting job is also rescheduled to the time given in the new call.
     Debounce,
@@ -86,7 +87,7 @@ impl OnConflict {
         }
     }
 
-    /// Returns `None` if the policy is unspecified.
+    /// Converts the protobuf conflict policy. Returns `None` if it is unspecified.
     pub(crate) fn from_proto(policy: v1::OnConflict) -> Option<Self> {
         match policy {
             v1::OnConflict::Unspecified => None,
@@ -139,7 +140,7 @@ impl UniqueOptions {
         }
     }
 
-    /// Returns `None` if no unique key is set.
+    /// Converts the uniqueness options to their protobuf message. Returns `None` if no unique key is set.
     pub(crate) fn into_proto(self) -> Result<Option<v1::Unique>> {
         if self.key.is_none() {
             return Ok(None);

@@ -57,7 +57,7 @@ pub struct JobInfo {
     pub kind: String,
     /// Version of the payload's schema.
     pub schema_version: u32,
-    /// The handler's input. Empty in lists.
+    /// The handler's input. Empty if the job was returned as part of a list of jobs.
     #[serde(skip)]
     pub payload: Bytes,
     /// Size of the payload in bytes if it is stored in the cluster's object store, or 0 if it is stored with the job.
@@ -105,9 +105,10 @@ pub struct JobInfo {
     pub idempotency_key: Option<String>,
     /// Arbitrary key-value pairs that are passed to the worker.
     pub metadata: BTreeMap<String, String>,
-    /// Log index of the job's most recent change. It increases with every change.
+    /// Raft log index of the job's most recent change. It increases with every change.
     pub changed_index: u64,
-    /// Maps each limit key to the number of tokens that an attempt consumes from it.
+    /// Maps each of the job's limit keys (names of rate-limited resources) to the number of tokens that an attempt
+    /// consumes from it.
     pub limit_keys: BTreeMap<String, u32>,
     /// Number of tokens that each attempt consumes from the cluster, tenant, queue and kind rate limits.
     pub cost: u32,
@@ -131,12 +132,13 @@ pub struct JobInfo {
     pub returns: u32,
     /// Name of the schedule that created the job, if any.
     pub schedule: Option<String>,
-    /// Time of the schedule tick that created the job.
+    /// If a schedule created the job, the scheduled time for which it did so.
     #[serde(serialize_with = "rfc3339")]
     pub scheduled_for: Option<SystemTime>,
     /// If this job has been redriven, the ID of the new job.
     pub redriven_as: Option<String>,
-    /// ID of the job's [`crate::DeadGroup`], if the job is dead and has not been redriven.
+    /// ID of the [`crate::DeadGroup`] of jobs that failed with the same error, if the job is dead and has not been
+    /// redriven.
     pub group: Option<String>,
     /// The policy for the delay between attempts.
     pub backoff: Option<Backoff>,
@@ -150,7 +152,7 @@ pub struct JobInfo {
     /// The job's unique key and conflict policy.
     pub unique: Option<Unique>,
     /// The job's attempts, oldest first, including the running attempt. If there are many, some of the attempts after
-    /// the first are dropped. Empty in lists.
+    /// the first are dropped. Empty if the job was returned as part of a list of jobs.
     pub attempt_history: Vec<AttemptInfo>,
     /// Number of attempts that were dropped from `attempt_history`.
     pub attempts_left_out: u32,
@@ -173,13 +175,14 @@ pub struct JobInfo {
     pub workflow_job: Option<String>,
     /// How the job was created.
     pub origin: Origin,
-    /// ID of the job that created this job, either from its handler or through its cancellation.
+    /// ID of the job that created this job, either as a child from its handler or as the cleanup job of its
+    /// cancellation.
     pub parent: Option<String>,
-    /// ID of the innermost batch that contains the job, if any.
+    /// ID of the batch that contains the job, if any. If batches are nested, this is the innermost batch.
     pub batch: Option<String>,
     /// The event that the job is waiting for or has waited for.
     pub wait_for: Option<Box<WaitFor>>,
-    /// The event that the job received, once it has been published.
+    /// The event that the job waited for, once it has been published.
     pub event: Option<Box<ReceivedEvent>>,
     /// Names of the steps that the handler has completed and that later attempts skip. Empty once the job has
     /// succeeded.
@@ -198,7 +201,8 @@ pub struct JobInfo {
     pub deadline: Option<SystemTime>,
     /// True if the job has been running for much longer than others of its kind.
     pub suspected_stuck: bool,
-    /// Time at which the running attempt loses its lease unless a heartbeat arrives first. `None` in lists.
+    /// Time at which the running attempt loses its lease unless a heartbeat arrives first. `None` if the job was
+    /// returned as part of a list of jobs.
     #[serde(serialize_with = "rfc3339")]
     pub lease_until: Option<SystemTime>,
 }
@@ -214,7 +218,7 @@ pub struct NextJob {
     pub kind: String,
     /// Version of the payload's schema.
     pub schema_version: u32,
-    /// The handler's input. Empty in lists.
+    /// The handler's input. Empty in the results of list calls.
     #[serde(skip)]
     pub payload: Bytes,
     /// Media type of the payload.
@@ -247,7 +251,8 @@ pub struct NextJob {
     pub slots: u32,
     /// Number of tokens that each attempt consumes from the cluster, tenant, queue and kind rate limits.
     pub cost: u32,
-    /// Maps each limit key to the number of tokens that an attempt consumes from it.
+    /// Maps each of the job's limit keys (names of rate-limited resources) to the number of tokens that an attempt
+    /// consumes from it.
     pub limit_keys: BTreeMap<String, u32>,
     /// The job's ordering key. Jobs in a queue that share a key run one at a time, in order.
     pub ordering_key: Option<String>,
@@ -309,11 +314,11 @@ impl NextJob {
 /// The progress of an attempt, as reported by its handler.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Progress {
-    /// Number of completed units.
+    /// Number of units of work that the handler has completed.
     pub done: u64,
-    /// Total number of units, or 0 if unknown.
+    /// Total number of units of work, or 0 if unknown.
     pub total: u64,
-    /// Name of the unit, for example `rows`.
+    /// Name of the unit in which progress is counted, for example `rows`.
     pub unit: String,
     /// One-line, human-readable status message.
     pub message: String,

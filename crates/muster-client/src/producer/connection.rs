@@ -1,4 +1,4 @@
-//! One enqueue stream to one node, and its frames in flight.
+//! One enqueue stream to one node, and its frames (batches of jobs) that are awaiting a response.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,9 +17,11 @@ use crate::connection::members::{Members, Timing};
 use crate::connection::metadata::Caller;
 use crate::error::{Attempt, local, no_response};
 
-/// Maximum number of frames in flight, which is the server's limit.
+/// Maximum number of frames (batches of jobs) that may await a response on one enqueue stream. This is the server's
+/// limit.
 const IN_FLIGHT_MAX: usize = 64;
-/// The minimum number of jobs in a medium frame, and the in-flight limit for sending one.
+/// The number of jobs from which a frame (a batch of jobs on the enqueue stream) counts as medium-sized, and the
+/// in-flight limit for sending such a frame.
 ///
 /// Each frame costs the cluster a log entry, and thus a sync on every node, however few jobs it contains. A small frame
 /// is therefore sent only if no frame is in flight, and a medium frame only if at most one is. Jobs that arrive in the
@@ -28,14 +30,15 @@ const IN_FLIGHT_MAX: usize = 64;
 const MEDIUM_JOBS: usize = 128;
 const IN_FLIGHT_MEDIUM_MAX: usize = 2;
 
-/// Minimum timeout of a frame, so that one job with an imminent deadline does not make all the others time out.
+/// Minimum timeout for a batch of jobs on the enqueue stream, so that one job with an imminent deadline does not make
+/// all the others time out.
 const TIMEOUT_MIN: Duration = Duration::from_millis(250);
 
-/// A frame that has been sent and is awaiting its response.
+/// A batch of jobs that has been sent as one message on the enqueue stream and is awaiting its response.
 struct Frame {
     sent_at: Instant,
-    // Each ticket with the number of its jobs in the frame. The ticket is `None` if it has expired since the frame was
-    // sent.
+    // The enqueue calls (tickets) in this frame, each with its number of jobs. A ticket is `None` if its deadline has
+    // passed since the frame was sent.
     tickets: Vec<(usize, Option<Ticket>)>,
 }
 
@@ -44,24 +47,25 @@ pub(super) struct Connection {
     frames: mpsc::Sender<v1::EnqueueStreamRequest>,
     responses: Streaming<v1::EnqueueStreamResponse>,
     in_flight: BTreeMap<u64, Frame>,
-    /// When the last response arrived. Frames are transmitted in order, so the next frame's wait is measured from this
-    /// time.
+    /// When the last response arrived on the stream. Batches of jobs are transmitted in order, so the wait for the next
+    /// response is measured from this time.
     last_response_at: Option<Instant>,
     sequence: u64,
-    /// Determines the timeout for a response.
+    /// The client's timeouts, which determine how long to wait for the response to a batch of jobs.
     timing: Timing,
-    /// If true, no new frames are sent, and the driver switches to another node once all responses have arrived.
+    /// If true, no more jobs are sent on this stream, and the client switches to another node once all responses have
+    /// arrived.
     pub(super) draining: bool,
 }
 
-/// The reason why a stream could not be opened. No job was sent.
+/// The reason why an enqueue stream to a node could not be opened. No job was sent.
 pub(super) struct OpenFailure {
     pub(super) address: String,
     pub(super) attempt: Attempt,
 }
 
-/// After `wait`, queries the node at `first` for the leader and opens a stream to the preferred node. Every step has a
-/// timeout.
+/// Sleeps for `wait`, asks the node at `first` for the leader, and opens an enqueue stream to the leader or else to
+/// another usable node. Every step has a timeout.
 pub(super) async fn open(
     members: Arc<Members>,
     caller: Caller,
@@ -106,7 +110,8 @@ pub(super) async fn open(
 }
 
 impl Connection {
-    /// Returns true if a frame with `jobs` jobs and `bytes` bytes may be sent now.
+    /// Returns true if the stream's in-flight limit allows sending a batch of `jobs` jobs and `bytes` bytes now. The
+    /// limit is higher for larger batches.
     pub(super) fn can_send(&self, jobs: usize, bytes: usize) -> bool {
         let in_flight_max = if jobs >= FRAME_JOBS_MAX || bytes >= FRAME_BYTES_MAX {
             IN_FLIGHT_MAX
@@ -118,7 +123,8 @@ impl Connection {
         !self.draining && self.in_flight.len() < in_flight_max
     }
 
-    /// Sends a frame. Returns the tickets if the stream has closed.
+    /// Sends the jobs of the given enqueue calls (tickets) as one message. Gives the tickets back if the stream has
+    /// closed.
     pub(super) fn send(&mut self, tickets: Vec<Ticket>, now: Instant) -> Result<(), Vec<Ticket>> {
         let jobs = tickets.iter().flat_map(Ticket::specs).collect();
         // Make the node respond by the earliest deadline, so that callers receive a definite outcome.
@@ -145,12 +151,13 @@ impl Connection {
         Ok(())
     }
 
-    /// Receives the next response. Cancel-safe.
+    /// Receives the next response on the enqueue stream. Cancel-safe.
     pub(super) async fn next(&mut self) -> Result<Option<v1::EnqueueStreamResponse>, Status> {
         self.responses.message().await
     }
 
-    /// Removes the frame with this sequence number, and returns its tickets, each with its number of jobs.
+    /// Removes the in-flight batch with this sequence number after its response has arrived, and returns its enqueue
+    /// calls (tickets), each with its number of jobs.
     pub(super) fn take(&mut self, sequence: u64, now: Instant) -> Vec<(usize, Option<Ticket>)> {
         self.last_response_at = Some(now);
         self.in_flight
@@ -167,13 +174,14 @@ impl Connection {
         self.in_flight.len()
     }
 
-    /// Returns true if the oldest frame in flight was sent before `since`, and no response has arrived since then.
+    /// Returns true if the oldest batch of jobs in flight was sent before `since`, and no response has arrived since
+    /// then.
     pub(super) fn is_stalled_since(&self, since: Instant) -> bool {
         let waits = |frame: &Frame| Some(frame.sent_at).max(self.last_response_at) < Some(since);
         self.in_flight.values().next().is_some_and(waits)
     }
 
-    /// Returns the size in bytes of the oldest frame in flight.
+    /// Returns the size in bytes of the oldest batch of jobs that is awaiting a response.
     pub(super) fn awaited_bytes(&self) -> usize {
         let awaited = self.in_flight.values().next();
         let tickets = awaited.into_iter().flat_map(|frame| &frame.tickets);
@@ -183,7 +191,7 @@ impl Connection {
             .sum()
     }
 
-    /// Fails the tickets whose deadline has passed.
+    /// Fails the in-flight enqueue calls whose deadline has passed, with an unknown outcome.
     pub(super) fn expire(&mut self, now: Instant) {
         for frame in self.in_flight.values_mut() {
             for (_, slot) in &mut frame.tickets {
@@ -194,7 +202,8 @@ impl Connection {
         }
     }
 
-    /// Returns all tickets in flight, oldest first.
+    /// Consumes the connection, and returns the enqueue calls (tickets) that are still awaiting a response, oldest
+    /// first.
     pub(super) fn into_in_flight(self) -> impl DoubleEndedIterator<Item = Ticket> {
         self.in_flight
             .into_values()

@@ -1,4 +1,4 @@
-//! The background task that sends frames, retries jobs and switches between nodes.
+//! The background task that sends enqueued jobs in batches, retries them and switches between nodes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use crate::connection::members::{LEADER_CHECK_INTERVAL, Members};
 use crate::connection::metadata::Caller;
 use crate::error::{Attempt, Reason, local, no_response};
 
-/// Interval at which deadlines are checked while any jobs are pending.
+/// Interval at which the deadlines of enqueue calls are checked while any of them is pending.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(20);
-/// Number of consecutive rejected frames after which another node is tried.
+/// Number of consecutive batches of jobs that a node may reject before the client tries another node.
 const REJECTED_FRAMES_MAX: u32 = 2;
-/// Minimum interval between switches that a leader hint causes, because two nodes may briefly report each other as the
-/// leader.
+/// Minimum interval between moves of the enqueue stream to a newly reported leader, because two nodes may briefly
+/// report each other as the leader.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(500);
 
 enum ConnectionState {
@@ -37,7 +37,8 @@ enum Event {
 }
 
 impl ConnectionState {
-    /// Waits for the next event on the connection. Never completes while the connection is down. Cancel-safe.
+    /// Waits until the enqueue stream opens, delivers a response or fails. Never completes while the connection is
+    /// down. Cancel-safe.
     async fn next(&mut self) -> Event {
         match self {
             Self::Down => std::future::pending().await,
@@ -55,14 +56,15 @@ pub(super) struct Driver {
     members: Arc<Members>,
     caller: Caller,
     incoming: mpsc::UnboundedReceiver<Ticket>,
-    /// Tickets that are waiting to be sent, oldest first. `jobs` and `bytes` are their totals.
+    /// Enqueue calls (tickets) that are waiting to be sent, oldest first. `jobs` and `bytes` are their totals.
     queue: VecDeque<Ticket>,
     jobs: usize,
     bytes: usize,
-    /// Tickets that are backing off, each with the time of its retry.
+    /// Enqueue calls (tickets) that are backing off after a retryable error, each with the time of its retry.
     delayed: Vec<(Instant, Ticket)>,
     link: ConnectionState,
-    /// Number of consecutive frames in which every job was rejected with an error that another node might not return.
+    /// Number of consecutive batches in which the node rejected every job with an error that another node might not
+    /// return.
     rejected_frames: u32,
     followed_at: Option<Instant>,
     /// The error from the last attempt to open a stream, if that attempt failed.
@@ -71,7 +73,8 @@ pub(super) struct Driver {
     leader_check: Option<BoxFuture<'static, ()>>,
 }
 
-/// Waits for the leader check to complete, or forever if there is none. Cancel-safe.
+/// Waits until the background check `leader_check` finds that another node is the leader, or forever if no check is
+/// running. Cancel-safe.
 async fn leader_changed(leader_check: &mut Option<BoxFuture<'static, ()>>) {
     match leader_check {
         Some(leader_check) => leader_check.await,
@@ -97,7 +100,8 @@ impl Driver {
         }
     }
 
-    /// Runs until all senders have been dropped and every ticket has completed or failed.
+    /// Sends enqueued jobs to the cluster until all client handles have been dropped and every enqueue call has
+    /// completed or failed.
     pub(super) async fn run(mut self) {
         let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
         sweep.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -134,7 +138,8 @@ impl Driver {
         in_flight || !self.queue.is_empty() || !self.delayed.is_empty()
     }
 
-    /// Sends queued tickets while the stream's in-flight limit allows, and opens a stream if there is none.
+    /// Sends the jobs of queued enqueue calls while the stream's in-flight limit allows, and opens a stream if there is
+    /// none.
     fn send(&mut self) {
         while !self.queue.is_empty() {
             if matches!(&self.link, ConnectionState::Up(connection) if connection.draining && connection.is_idle()) {
@@ -251,8 +256,8 @@ impl Driver {
         }
     }
 
-    /// Handles a broken stream. If the error is retryable, the tickets in flight are requeued and later resent with the
-    /// same job IDs. Otherwise, all tickets fail.
+    /// Handles a broken enqueue stream. If the error is retryable, the calls in flight are requeued and later resent
+    /// with the same job IDs. Otherwise, all pending calls fail.
     fn on_broken(&mut self, attempt: Attempt, avoid_for: Duration) {
         self.leader_check = None;
         let ConnectionState::Up(connection) = std::mem::replace(&mut self.link, ConnectionState::Down) else {
@@ -284,8 +289,8 @@ impl Driver {
         }
     }
 
-    /// Abandons a node that has not responded for `time`. Its frames are resent to another node, and it is avoided for
-    /// one attempt timeout.
+    /// Abandons the stream's node after it has not responded for `time`. The unacknowledged jobs are resent to another
+    /// node, and this node is avoided for one attempt timeout.
     fn abandon_unresponsive(&mut self, time: Duration) {
         if let ConnectionState::Up(connection) = &self.link {
             let attempt = Attempt::Unanswered(no_response(time, &connection.address));
@@ -293,7 +298,8 @@ impl Driver {
         }
     }
 
-    /// Fails all queued and delayed tickets with `reason`, after an error that retrying cannot fix.
+    /// Fails all enqueue calls that are waiting to be sent or retried with `reason`, after an error that retrying
+    /// cannot fix.
     fn fail_queued(&mut self, reason: &Reason) {
         let delayed = self.delayed.drain(..).map(|(_, ticket)| ticket);
         for ticket in self.queue.drain(..).chain(delayed) {
@@ -302,7 +308,8 @@ impl Driver {
         (self.jobs, self.bytes) = (0, 0);
     }
 
-    /// Fails expired tickets, requeues tickets whose backoff has elapsed, and abandons an unresponsive node.
+    /// Fails the enqueue calls whose deadline has passed, requeues the calls whose backoff has elapsed, and abandons an
+    /// unresponsive node.
     fn sweep(&mut self, now: Instant) {
         if let ConnectionState::Up(connection) = &mut self.link {
             connection.expire(now);
@@ -343,8 +350,8 @@ impl Driver {
     }
 }
 
-/// Removes the tickets for one frame from the queue. The first ticket is taken even if it exceeds the frame limits.
-/// Tickets whose caller has stopped waiting are dropped.
+/// Removes from the queue as many enqueue calls (tickets) as fit into one stream message. The first call is taken even
+/// if it exceeds the size limits. Calls whose caller has stopped waiting are dropped.
 fn next_frame(queue: &mut VecDeque<Ticket>, jobs_left: &mut usize, bytes_left: &mut usize) -> Vec<Ticket> {
     let mut frame = Vec::new();
     let (mut jobs, mut bytes) = (0, 0);

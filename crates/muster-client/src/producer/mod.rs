@@ -24,19 +24,19 @@ use crate::jobs::Enqueued;
 pub(crate) use ticket::Entry;
 use ticket::Ticket;
 
-/// Maximum number of jobs and of bytes in a frame.
+/// Maximum number of jobs and of bytes in one message (frame) on the enqueue stream.
 const FRAME_JOBS_MAX: usize = 1_000;
 const FRAME_BYTES_MAX: usize = 1 << 20;
-/// Maximum total size in bytes of the jobs that are awaiting results. Further callers wait for capacity.
+/// Maximum total size in bytes of the jobs whose enqueue calls are awaiting results. Further callers wait for capacity.
 const PENDING_BYTES_MAX: usize = 64 << 20;
 
-/// A client's producers. Each runtime that enqueues has its own, because a driver task stops when its runtime shuts
-/// down.
+/// A client's handles to the background tasks that send its jobs. Each Tokio runtime that enqueues has its own task,
+/// because a task stops when its runtime shuts down.
 #[derive(Default)]
 pub(crate) struct Producers(Vec<(Option<RuntimeId>, Producer)>);
 
 impl Producers {
-    /// Returns the producer for the current runtime, calling `start` to create it if necessary.
+    /// Returns the handle to the current Tokio runtime's job-sending task, calling `start` to create it if necessary.
     pub(crate) fn for_current_runtime(&mut self, start: impl FnOnce() -> Producer) -> Producer {
         let current_runtime = runtime();
         let existing = self.0.iter().find(|(runtime, _)| *runtime == current_runtime);
@@ -54,7 +54,7 @@ impl Producers {
     }
 }
 
-/// The handle through which callers submit jobs to the driver.
+/// The handle through which callers submit jobs to the background task that batches and sends them.
 #[derive(Clone)]
 pub(crate) struct Producer {
     tickets: mpsc::UnboundedSender<Ticket>,
@@ -63,7 +63,8 @@ pub(crate) struct Producer {
 }
 
 impl Producer {
-    /// Starts the driver on the current runtime. The driver exits after the last clone of the client is dropped.
+    /// Spawns the task that batches and sends jobs on the current runtime. The task exits after the last clone of the
+    /// client is dropped.
     pub(crate) fn start(members: Arc<Members>, caller: Caller) -> Self {
         let (tickets, incoming) = mpsc::unbounded_channel();
         tokio::spawn(driver::Driver::new(members, caller, incoming).run());
@@ -146,7 +147,7 @@ fn stopped() -> Error {
     )))
 }
 
-/// Splits the entries into chunks that each fit into one frame.
+/// Splits jobs into chunks that each fit into one message on the enqueue stream.
 fn split(entries: Vec<Entry>) -> Vec<Vec<Entry>> {
     let mut chunks = Vec::new();
     let mut chunk = Vec::new();

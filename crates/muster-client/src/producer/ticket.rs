@@ -19,7 +19,7 @@ const OVERHEAD: usize = 256;
 /// rejection.
 const BACKOFF_BASE: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// Error reasons that every node would return, so switching nodes does not help.
+/// The reasons of enqueue errors that every node would return, so switching nodes does not help.
 const CLUSTER_WIDE_REASONS: [&str; 2] = ["QUOTA_EXCEEDED", "MEMORY_FULL"];
 
 /// A job that is being enqueued.
@@ -49,7 +49,8 @@ impl Entry {
     }
 }
 
-/// The jobs of one enqueue call, or as many of them as fit into one frame.
+/// One pending enqueue call: its jobs, its deadline and the channel for its results. A call that is too large for one
+/// stream message is split into several tickets.
 pub(super) struct Ticket {
     waiting: Vec<(usize, Entry)>,
     results: Vec<Option<Result<Enqueued>>>,
@@ -61,17 +62,17 @@ pub(super) struct Ticket {
     _permit: OwnedSemaphorePermit,
 }
 
-/// The next step for a ticket after a response.
+/// The next step for a pending enqueue call after the node has responded.
 pub(super) enum Next {
-    /// The results have been sent to the caller.
+    /// Every job of the enqueue call has a result, and the results have been sent to the caller.
     Finished,
-    /// Some jobs must be resent.
+    /// Some jobs of the enqueue call failed with a retryable error and must be resent.
     Retry {
-        /// The ticket with the remaining jobs.
+        /// The enqueue call, with only the jobs that must be resent.
         ticket: Box<Ticket>,
         /// The earliest time of the retry.
         at: Instant,
-        /// True if another node might have accepted the jobs.
+        /// True if the error may be specific to this node, so that another node might accept the jobs.
         elsewhere: bool,
     },
 }
@@ -121,12 +122,13 @@ impl Ticket {
         self.waiting.iter().map(|(_, entry)| entry.spec.clone())
     }
 
-    /// Returns the most recent retryable error.
+    /// Returns the most recent retryable error that this enqueue call received.
     pub(super) fn last(&self) -> Option<&Reason> {
         self.last.as_ref()
     }
 
-    /// Records that the ticket's frame will never receive a response, so its jobs may have been accepted.
+    /// Records that the message with this call's jobs will never receive a response, so the jobs may or may not have
+    /// been accepted.
     pub(super) fn mark_response_lost(&mut self, reason: &Reason) {
         for (_, entry) in &mut self.waiting {
             entry.maybe_done = true;
@@ -134,7 +136,8 @@ impl Ticket {
         self.last = Some(reason.clone());
     }
 
-    /// Applies the results from a response, which has one result per waiting job, in order.
+    /// Records the node's results for this enqueue call, one per pending job and in order. Then either completes the
+    /// call or returns the jobs to retry.
     pub(super) fn apply_results(mut self, results: impl Iterator<Item = v1::EnqueueResult>, now: Instant) -> Next {
         let mut to_retry = Vec::new();
         let mut elsewhere = false;
@@ -194,8 +197,8 @@ impl Ticket {
         }
     }
 
-    /// Fails all waiting jobs with `reason`, or else with the ticket's most recent error. `in_flight` is true if the
-    /// ticket's frame is still awaiting a response.
+    /// Fails all pending jobs of this enqueue call with `reason`, or else with the call's most recent error.
+    /// `in_flight` is true if the jobs were sent and are still awaiting a response.
     pub(super) fn give_up(mut self, reason: Option<&Reason>, in_flight: bool) {
         for (slot, entry) in std::mem::take(&mut self.waiting) {
             let reason = reason.or(self.last.as_ref()).cloned().unwrap_or_else(|| {
@@ -214,7 +217,7 @@ impl Ticket {
         self.finish();
     }
 
-    /// Fails all waiting jobs with an unknown outcome.
+    /// Fails all pending jobs of this enqueue call with an unknown outcome: they may or may not have been accepted.
     pub(super) fn fail_as_unknown(mut self, reason: &Reason) {
         for (slot, _) in std::mem::take(&mut self.waiting) {
             self.fill(slot, Err(Error::Unknown(Box::new(reason.clone()))));

@@ -37,8 +37,8 @@ pub struct QueueInfo {
     pub oldest_wait: Option<Duration>,
     /// Number of available jobs that no connected worker accepts.
     pub unroutable: u64,
-    /// Weight of the queue relative to the tenant's other queues. If `None`, the queue shares one weight with all other
-    /// unweighted queues.
+    /// Weight of the queue, which determines its share of the tenant's worker time relative to the tenant's other
+    /// queues. If `None`, the queue shares one weight with all other unweighted queues.
     pub weight: Option<u32>,
     /// The queue's default job options.
     pub defaults: JobDefaults,

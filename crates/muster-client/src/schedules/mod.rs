@@ -18,27 +18,27 @@ use crate::jobs::definition::{Job, RawJob};
 use crate::jobs::options::Enqueue;
 use crate::schedules::views::{PreviewedInstant, ScheduleChange, ScheduleInfo};
 
-/// Number of schedules per page.
+/// Number of schedules that the client requests per page when it lists them.
 const PAGE: u32 = 200;
 
-/// Determines what happens to a tick when an earlier run of the schedule has not finished.
+/// Determines what happens when a schedule is due while its earlier run has not finished.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Overlap {
-    /// The tick is skipped.
+    /// The new run is skipped if an earlier run of the schedule has not finished.
     #[default]
     Skip,
-    /// The tick runs after the earlier run finishes. Further ticks are skipped while one is waiting.
+    /// The new run starts after the schedule's earlier run finishes. Further runs are skipped while one is waiting.
     BufferOne,
-    /// All ticks run, one at a time.
+    /// Every run of the schedule takes place, one at a time.
     BufferAll,
-    /// The earlier run is cancelled, and the tick runs once that run has finished.
+    /// The schedule's earlier run is cancelled, and the new run starts once the earlier one has finished.
     CancelRunning,
-    /// The tick runs concurrently with the earlier run.
+    /// The new run starts even if the schedule's earlier run has not finished.
     Allow,
 }
 
 impl Overlap {
-    /// All policies and their names.
+    /// All overlap policies and their names.
     pub const ALL: [(Self, &'static str); 5] = [
         (Self::Skip, "skip"),
         (Self::BufferOne, "buffer-one"),
@@ -58,16 +58,17 @@ impl Overlap {
     }
 }
 
-/// Determines which missed ticks run late. A tick is missed if it could not run within a minute of its time because the
-/// cluster had no leader or no capacity for new jobs.
+/// Determines which of a schedule's missed runs take place late. A run is missed if it could not be enqueued within a
+/// minute of its scheduled time, because the cluster had no leader or no capacity for new jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CatchUp {
-    /// No missed ticks run.
+    /// The schedule's missed runs are all skipped.
     None,
-    /// The most recent missed tick runs, provided that it is no older than this duration and no later tick runs on
-    /// time. This is the default, with a duration of 1 hour.
+    /// The schedule's most recent missed run takes place, provided that it is no older than this duration and no later
+    /// run is on time. This is the default, with a duration of 1 hour.
     Last(Duration),
-    /// Up to this many of the most recent missed ticks run, oldest first. The number must be from 1 to 1,000.
+    /// Up to this many of the schedule's most recent missed runs take place, oldest first. The number must be from 1 to
+    /// 1,000.
     All(u32),
 }
 
@@ -120,7 +121,7 @@ impl Schedule {
         Ok(Self::new(name, options.raw(job)?.1).with_cron(pattern))
     }
 
-    /// Creates a schedule that ticks at a fixed interval, from 1 second to 366 days.
+    /// Creates a schedule that enqueues its job at a fixed interval, from 1 second to 366 days.
     pub fn every(name: &str, period: Duration, job: RawJob, options: Enqueue) -> Result<Self> {
         Self::new(name, options.raw(job)?.1).with_period(period)
     }
@@ -141,37 +142,39 @@ impl Schedule {
         self
     }
 
-    /// Sets the time before which the schedule does not tick. Intervals are aligned to this time.
+    /// Sets the time before which the schedule does not run. Intervals are aligned to this time.
     pub fn starts_at(mut self, at: SystemTime) -> Self {
         self.spec.starts_at = Some(at.into());
         self
     }
 
-    /// Sets the time at and after which the schedule does not tick.
+    /// Sets the time at and after which the schedule does not run.
     pub fn ends_at(mut self, at: SystemTime) -> Self {
         self.spec.ends_at = Some(at.into());
         self
     }
 
-    /// Delays each tick by less than `jitter`, which can be up to 1 day. The delay for a given tick is deterministic.
+    /// Delays each scheduled run by less than `jitter`, which can be up to 1 day. The delay for a given run is
+    /// deterministic.
     pub fn jitter(mut self, jitter: Duration) -> Result<Self> {
         self.spec.jitter = Some(duration_to_proto("jitter", jitter)?);
         Ok(self)
     }
 
-    /// Skips ticks on the days in a calendar. A schedule can use at most 8 calendars.
+    /// Skips the runs that fall on the days in the named calendar, such as a list of holidays. A schedule can use at
+    /// most 8 calendars.
     pub fn except(mut self, calendar: impl Into<String>) -> Self {
         self.spec.except.push(calendar.into());
         self
     }
 
-    /// Sets what happens to a tick when an earlier run has not finished.
+    /// Sets what happens when the schedule is due while its earlier run has not finished.
     pub fn overlap(mut self, overlap: Overlap) -> Self {
         self.spec.overlap = overlap.to_proto().into();
         self
     }
 
-    /// Sets which missed ticks run late.
+    /// Sets which runs take place late after they were missed, for example during an outage.
     pub fn catch_up(mut self, catch_up: CatchUp) -> Result<Self> {
         use v1::catch_up::Policy;
         let (policy, within, max) = match catch_up {
@@ -251,14 +254,14 @@ impl Client {
             .map(drop)
     }
 
-    /// Returns one schedule and the outcomes of its recent ticks.
+    /// Returns one schedule and the outcomes of its recent scheduled runs.
     pub async fn schedule(&self, name: &str) -> Result<ScheduleInfo> {
         let message = v1::GetScheduleRequest { name: name.to_owned() };
         let response = self.query(rpc!(ScheduleServiceClient::get_schedule), message).await?;
         Ok(self.schedule_info(response.schedule))
     }
 
-    /// Lists all of the tenant's schedules, sorted by name, without their payloads and ticks.
+    /// Lists all of the tenant's schedules, sorted by name, without their payloads and recent runs.
     pub async fn schedules(&self) -> Result<Vec<ScheduleInfo>> {
         let mut schedules: Vec<ScheduleInfo> = Vec::new();
         loop {
@@ -287,7 +290,7 @@ impl Client {
             .map(drop)
     }
 
-    /// Resumes a paused schedule. Ticks that were due during the pause do not run.
+    /// Resumes a paused schedule. Runs that were due during the pause are not made up.
     pub async fn resume_schedule(&self, name: &str) -> Result<()> {
         let message = v1::ResumeScheduleRequest { name: name.to_owned() };
         self.change(rpc!(ScheduleServiceClient::resume_schedule), message)
@@ -309,10 +312,11 @@ impl Client {
         })
     }
 
-    /// Runs the ticks in a past time range, oldest first, and returns their number.
+    /// Runs a schedule's job once for each of its scheduled times in a past range, oldest first, and returns the number
+    /// of runs.
     ///
     /// The range includes `from` and excludes `until`, which defaults to the current time. It can contain at most 1,000
-    /// ticks. Ticks that have already run are run again.
+    /// scheduled times. Times that have already run are run again.
     pub async fn backfill_schedule(&self, name: &str, from: SystemTime, until: Option<SystemTime>) -> Result<u32> {
         let message = v1::BackfillScheduleRequest {
             name: name.to_owned(),
@@ -332,7 +336,7 @@ impl Client {
         Ok(response.runs)
     }
 
-    /// Returns the next `count` tick times of an existing schedule.
+    /// Returns the next `count` times at which an existing schedule is due.
     ///
     /// `count` must be from 1 to 1,000. The times follow `after`, which defaults to the current time.
     pub async fn preview_schedule(
@@ -390,7 +394,7 @@ impl Client {
             .map(drop)
     }
 
-    /// Deletes a calendar. Fails if a schedule uses it.
+    /// Deletes a calendar (a named list of days that schedules skip). Fails if a schedule uses it.
     pub async fn delete_calendar(&self, name: &str) -> Result<()> {
         let message = v1::DeleteCalendarRequest { name: name.to_owned() };
         self.change(rpc!(ScheduleServiceClient::delete_calendar), message)
@@ -398,7 +402,7 @@ impl Client {
             .map(drop)
     }
 
-    /// Returns the name and days of each of the tenant's calendars.
+    /// Returns the name and days of each of the tenant's calendars, which list the days that schedules skip.
     pub async fn calendars(&self) -> Result<Vec<(String, Vec<String>)>> {
         let response = self
             .query(rpc!(ScheduleServiceClient::list_calendars), v1::ListCalendarsRequest {})

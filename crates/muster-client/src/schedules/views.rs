@@ -20,36 +20,37 @@ pub struct ScheduleInfo {
     pub name: String,
     /// The cron expression, or `None` for an interval schedule.
     pub cron: Option<String>,
-    /// The interval between ticks, or `None` for a cron schedule.
+    /// The interval between runs, or `None` for a cron schedule.
     #[serde(rename = "every_ms", serialize_with = "millis")]
     pub every: Option<Duration>,
     /// The time zone in which the cron expression is evaluated.
     pub zone: String,
-    /// The schedule has no ticks before this time.
+    /// The schedule does not run before this time.
     #[serde(serialize_with = "rfc3339")]
     pub starts_at: Option<SystemTime>,
-    /// The schedule has no ticks at or after this time.
+    /// The schedule does not run at or after this time.
     #[serde(serialize_with = "rfc3339")]
     pub ends_at: Option<SystemTime>,
-    /// Each tick is delayed by less than this duration.
+    /// Each scheduled run is delayed by less than this duration.
     #[serde(rename = "jitter_ms", serialize_with = "millis")]
     pub jitter: Option<Duration>,
-    /// Names of the calendars on whose days the schedule does not tick.
+    /// Names of the calendars on whose days the schedule does not run.
     pub except: Vec<String>,
-    /// The overlap policy: `skip`, `buffer-one`, `buffer-all`, `cancel-running` or `allow`.
+    /// The policy for when the schedule is due while its earlier run has not finished: `skip`, `buffer-one`,
+    /// `buffer-all`, `cancel-running` or `allow`.
     pub overlap: String,
-    /// The catch-up policy for missed ticks, such as `none`, `last:1h` or `all:10`.
+    /// Which missed runs take place late, such as `none`, `last:1h` or `all:10`.
     pub catch_up: String,
     /// Kind of the schedule's jobs.
     pub kind: String,
     /// Queue of the schedule's jobs.
     pub queue: String,
-    /// Payload of the schedule's jobs. Empty in lists.
+    /// Payload of the schedule's jobs. Empty if the schedule was returned as part of a list.
     #[serde(skip)]
     pub payload: Bytes,
     /// Media type of the payload.
     pub content_type: String,
-    /// Full specification of the job that each tick enqueues.
+    /// Full specification of the job that the schedule enqueues each time it is due.
     pub job: NextJob,
     /// True if the schedule is paused.
     pub paused: bool,
@@ -63,9 +64,10 @@ pub struct ScheduleInfo {
     pub next: Option<SystemTime>,
     /// IDs of the schedule's unfinished jobs. Always empty if the overlap policy allows concurrent runs.
     pub live: Vec<String>,
-    /// Number of runs that are waiting for the jobs in `live` to finish.
+    /// Number of runs that are due but are waiting for the schedule's unfinished jobs (`live`) to finish.
     pub waiting: u32,
-    /// Outcomes of recent ticks, newest first. Empty in lists.
+    /// Outcomes of the most recent times at which the schedule was due, newest first. Empty if the schedule was
+    /// returned as part of a list.
     pub ticks: Vec<TickInfo>,
     /// The run that finished most recently.
     pub last_run: Option<FinishedRun>,
@@ -84,30 +86,31 @@ pub struct FinishedRun {
     pub at: Option<SystemTime>,
 }
 
-/// The outcome of one tick, or of several consecutive ticks that had the same outcome and created no job.
+/// The outcome of one tick (a time at which a schedule was due), or of several consecutive ticks that had the same
+/// outcome and created no job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct TickInfo {
-    /// Scheduled time of the tick, or of the first tick if there are several.
+    /// The time at which the schedule was due, or the first such time if this record covers several.
     #[serde(serialize_with = "rfc3339")]
     pub instant: Option<SystemTime>,
-    /// Scheduled time of the last tick, if there are several.
+    /// The last time at which the schedule was due, if this record covers several.
     #[serde(serialize_with = "rfc3339")]
     pub last: Option<SystemTime>,
-    /// Number of ticks, or 0 if they were not counted.
+    /// Number of scheduled times that this record covers, or 0 if they were not counted.
     pub count: u32,
-    /// Time at which the outcome was decided.
+    /// Time at which the cluster decided whether to enqueue the schedule's job.
     #[serde(serialize_with = "rfc3339")]
     pub decided_at: Option<SystemTime>,
-    /// The outcome: `fired`, `missed`, `overlapped`, `replaced`, `paused` or `refused`.
+    /// The outcome of the scheduled run: `fired`, `missed`, `overlapped`, `replaced`, `paused` or `refused`.
     pub outcome: &'static str,
-    /// The cause of the run: `tick`, `trigger` or `backfill`.
+    /// The cause of the run: `tick` (its scheduled time), `trigger` (a manual request) or `backfill`.
     pub cause: &'static str,
-    /// The reason why the tick's job was rejected, if it was.
+    /// The reason why the cluster rejected the job for this scheduled run, if it did.
     pub reason: String,
-    /// ID of the tick's job.
+    /// ID of the job that this scheduled run enqueued, if any.
     pub job: Option<String>,
-    /// State of the tick's job. `None` if the job is no longer retained.
+    /// State of the job that this scheduled run enqueued. `None` if the job is no longer retained.
     pub job_state: Option<JobState>,
 }
 
@@ -123,14 +126,14 @@ pub struct ScheduleChange {
     pub changed: Vec<String>,
 }
 
-/// A time at which a schedule ticks.
+/// A time at which a schedule is due, as returned by a preview.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct PreviewedInstant {
-    /// Time of the tick.
+    /// The time at which the schedule is due.
     #[serde(serialize_with = "rfc3339")]
     pub at: Option<SystemTime>,
-    /// The same time, formatted in the schedule's time zone.
+    /// The time at which the schedule is due, formatted in the schedule's time zone.
     pub local: String,
 }
 

@@ -17,18 +17,19 @@ use crate::tenants::TenantInfo;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct PurgeReceipt {
-    /// Number of live jobs.
+    /// Number of unfinished jobs that the purge deleted.
     pub live_jobs: u64,
-    /// Number of finished jobs. It may be too low if there was not enough time to count them all.
+    /// Number of finished jobs that the purge deleted. It may be too low if there was not enough time to count them
+    /// all.
     pub ended_jobs: u64,
-    /// Number of API keys that applied only to this tenant.
+    /// Number of deleted API keys, which applied only to the purged tenant.
     pub keys: u64,
-    /// Number of limit rules that applied only to this tenant.
+    /// Number of deleted rate and concurrency limit rules, which applied only to the purged tenant.
     pub limits: u64,
     /// Time at which the purge was completed.
     #[serde(serialize_with = "rfc3339")]
     pub at: Option<SystemTime>,
-    /// The audit record of the purge, which contains the same numbers.
+    /// The audit log record of the purge, which contains the same counts as this receipt.
     pub record: AuditRecord,
 }
 

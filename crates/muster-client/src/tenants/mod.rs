@@ -27,10 +27,11 @@ pub struct NewTenant {
     pub payload_bytes_max: u32,
     /// Limits on the jobs that the tenant can enqueue.
     pub quota: Quota,
-    /// How priorities order the tenant's jobs. `None` selects aging with an interval of 30 seconds.
+    /// How priorities order the tenant's jobs. `None` selects aging, in which each priority level is worth 30 seconds
+    /// of waiting.
     pub priority_order: Option<PriorityOrder>,
-    /// Number of slots, across all workers, that are guaranteed to the tenant while it has jobs to fill them, up to
-    /// 1,000,000. Other tenants can use guaranteed slots that are idle.
+    /// Number of worker slots, across all workers, that are guaranteed to the tenant while it has jobs to fill them, up
+    /// to 1,000,000. Other tenants can use guaranteed slots that are idle.
     pub guaranteed_slots: u32,
 }
 
@@ -74,7 +75,7 @@ pub struct TenantChange {
     pub enqueue_rate: Option<RateLimit>,
     /// How priorities order the tenant's jobs.
     pub priority_order: Option<PriorityOrder>,
-    /// Number of slots that are guaranteed to the tenant. 0 removes the guarantee.
+    /// Number of worker slots that are guaranteed to the tenant. 0 removes the guarantee.
     pub guaranteed_slots: Option<u32>,
 }
 
@@ -89,7 +90,7 @@ pub struct TenantInfo {
     pub payload_bytes_max: u32,
     /// How priorities order the tenant's jobs.
     pub priority_order: PriorityOrder,
-    /// Cumulative counts since the tenant was created.
+    /// Cumulative counts of the tenant's jobs and attempts since it was created.
     pub totals: TenantTotals,
     /// Number of jobs that are waiting for their scheduled time.
     pub scheduled: u64,
@@ -110,14 +111,14 @@ pub struct TenantInfo {
     pub enqueue_tokens: Option<u32>,
     /// Maximum number of concurrently running jobs under the tenant-level limit. 0 means unlimited.
     pub concurrency: u32,
-    /// Number of slots that are guaranteed to the tenant while it has jobs to fill them. 0 means no guarantee.
+    /// Number of worker slots that are guaranteed to the tenant while it has jobs to fill them. 0 means no guarantee.
     pub guaranteed_slots: u32,
-    /// Number of slots that the tenant's running jobs occupy.
+    /// Number of worker slots that the tenant's running jobs occupy.
     pub running_slots: u64,
     /// Retention rules for the tenant's finished jobs. Jobs that match no rule use the cluster's rules in
     /// [`crate::HistoryInfo`].
     pub retention: Vec<Retention>,
-    /// Maximum number of schedules.
+    /// Maximum number of schedules that the tenant can have.
     pub schedules_max: u32,
     /// The reason why the tenant is suspended. `None` if the tenant is active.
     pub suspended: Option<String>,
@@ -130,7 +131,7 @@ impl TenantInfo {
     }
 }
 
-/// Cumulative counts since a tenant was created.
+/// Cumulative counts of a tenant's jobs and attempts since the tenant was created.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct TenantTotals {
     /// Number of jobs that were enqueued.
@@ -263,7 +264,8 @@ impl Client {
         Ok(self.read_tenants(Consistency::Linearizable, None).await?.0)
     }
 
-    /// Lists all tenants or, if `busiest` is set, only that many, ordered by running slots and then by available jobs.
+    /// Lists all tenants or, if `busiest` is set, only that many, ordered by the worker slots that they occupy and then
+    /// by their available jobs.
     pub(crate) async fn read_tenants(
         &self,
         consistency: Consistency,

@@ -32,21 +32,22 @@ impl Wait {
         Self::default()
     }
 
-    /// Sets the number of workers that must connect before an available job is considered unable to run. The default is
-    /// 1. Use 0 in a test without a worker, to avoid waiting 5 seconds for one.
+    /// Sets the number of workers that must connect before the test server concludes that an available job cannot run.
+    /// Defaults to 1. Use 0 in a test without a worker, to avoid waiting 5 seconds for one.
     pub fn workers(mut self, count: u32) -> Self {
         self.workers = Some(count);
         self
     }
 
-    /// Sets how long an attempt can run before the clock advances without it, so that it can time out. The default is 5
-    /// seconds.
+    /// Sets how long, in real time, the test server waits for a running attempt before it advances its clock anyway, so
+    /// that the attempt can time out. The default is 5 seconds.
     pub fn patience(mut self, patience: Duration) -> Self {
         self.patience = Some(patience);
         self
     }
 
-    /// Sets the time limit of the whole call. The default is 1 minute, and the maximum is 1 hour.
+    /// Sets the real-time limit of the whole call that drains the test server or advances its clock. The default is 1
+    /// minute, and the maximum is 1 hour.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
@@ -75,17 +76,19 @@ impl Fault {
         }
     }
 
-    /// The job is delivered twice. Nothing from the first delivery is recorded, so its steps also run twice.
+    /// Returns a fault that delivers a job twice. Nothing from the first delivery is recorded, so the handler's steps
+    /// also run twice.
     pub fn duplicate_delivery() -> Self {
         Self::new("duplicate_delivery")
     }
 
-    /// The handler succeeds, but its report is lost and the job runs again. Stored steps are not repeated.
+    /// Returns a fault in which the handler succeeds, but its report is lost and the job runs again. Steps whose
+    /// results were stored are not repeated.
     pub fn lost_completion() -> Self {
         Self::new("lost_completion")
     }
 
-    /// The worker crashes after this step has been stored.
+    /// Returns a fault in which the worker crashes after the result of the handler's named step has been stored.
     pub fn crash_after_step(step: impl Into<String>) -> Self {
         Self {
             step: Some(step.into()),
@@ -93,7 +96,8 @@ impl Fault {
         }
     }
 
-    /// The worker crashes after running this step but before storing it, so the step runs again.
+    /// Returns a fault in which the worker crashes after running the handler's named step but before storing its
+    /// result, so the step runs again.
     pub fn crash_before_storing_step(step: impl Into<String>) -> Self {
         Self {
             stored: Some(false),
@@ -118,10 +122,10 @@ impl Fault {
 #[derive(Clone, Debug, Deserialize)]
 #[non_exhaustive]
 pub struct Status {
-    /// The cluster's time.
+    /// The current time on the test cluster's clock, which moves only when the test advances it.
     #[serde(deserialize_with = "time")]
     pub now: SystemTime,
-    /// The time of the next timer, if there is one.
+    /// The time at which the test cluster's next timer, such as a job's delay or timeout, is due, if there is one.
     #[serde(deserialize_with = "optional_time")]
     pub next_timer: Option<SystemTime>,
     /// The ID of the node that is the leader.
@@ -132,11 +136,11 @@ pub struct Status {
     pub running: u64,
     /// The number of available jobs, including rate-limited and paused jobs.
     pub available: u64,
-    /// The faults, in the order in which they were injected.
+    /// The faults that the test has injected, in order, with their effects so far.
     pub faults: Vec<FaultStatus>,
 }
 
-/// The effect that a fault has had so far.
+/// The effect that a fault injected into a test server has had so far.
 #[derive(Clone, Debug, Deserialize)]
 #[non_exhaustive]
 pub struct FaultStatus {

@@ -12,7 +12,7 @@ use crate::jobs::id::JobId;
 use crate::jobs::states::Priority;
 use crate::jobs::views::time;
 
-/// The cluster's default values for these job options.
+/// The cluster's defaults for a job's maximum attempts and attempt timeout.
 const MAX_ATTEMPTS: u32 = 20;
 const ATTEMPT_TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 600, nanos: 0 };
 

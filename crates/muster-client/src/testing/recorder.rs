@@ -1,4 +1,4 @@
-//! Responds to an application's calls in place of a cluster.
+//! A test double that responds to an application's calls in place of a cluster, and records them.
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt::Write as _;
@@ -52,7 +52,7 @@ pub struct Recorder(Arc<Mutex<Records>>);
 struct Records {
     jobs: Vec<RecordedJob>,
     states: HashMap<JobId, v1::Job>,
-    /// The holder of each idempotency key, by tenant and key.
+    /// The ID of the recorded job that holds each idempotency key, by tenant and key.
     keys: HashMap<(String, String), JobId>,
     /// The jobs that have not run, oldest first.
     pending: VecDeque<(JobId, v1::JobSpec)>,

@@ -19,7 +19,7 @@ use crate::client::Client;
 
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 const READY_LINE_BYTES_MAX: u64 = 64 << 10;
-/// Extra time that the server has to respond after a request's own timeout.
+/// Extra time that the test server has to respond to a control request after the request's own timeout.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(10);
 
 /// An error from a [`TestServer`].
@@ -53,7 +53,7 @@ pub struct TestServerBuilder {
     seed: u64,
 }
 
-/// The line that the server prints when it is ready.
+/// The JSON line that the test server prints when it is ready, with its addresses and data directory.
 #[derive(Debug, Deserialize)]
 struct Ready {
     addresses: Vec<String>,
@@ -119,7 +119,7 @@ impl TestServerBuilder {
     }
 }
 
-/// Kills the server and removes its data when dropped.
+/// The test server's child process. Dropping it kills the server and removes its data.
 #[derive(Debug)]
 struct Process {
     child: Child,
@@ -188,12 +188,12 @@ impl TestServer {
         &self.ready.addresses
     }
 
-    /// Returns the URL of the control endpoint.
+    /// Returns the URL of the HTTP endpoint that controls the test server's clock and faults.
     pub fn control_url(&self) -> &str {
         &self.ready.control
     }
 
-    /// Returns the cluster's time, job counts and faults.
+    /// Returns the test cluster's time, job counts and injected faults.
     pub async fn status(&self) -> Result<Status> {
         self.request(Method::GET, "/status", json!({}), Wait::new()).await
     }
@@ -229,12 +229,13 @@ impl TestServer {
             .await
     }
 
-    /// Arms a fault. Call this before enqueueing the jobs that it should affect.
+    /// Injects a fault, such as a duplicate delivery or a worker crash. Call this before enqueueing the jobs that it
+    /// should affect.
     pub async fn inject(&self, fault: Fault) -> Result<Status> {
         self.request(Method::POST, "/faults", json!(fault), Wait::new()).await
     }
 
-    /// Removes all faults.
+    /// Removes all injected faults.
     pub async fn clear_faults(&self) -> Result<Status> {
         self.request(Method::DELETE, "/faults", json!({}), Wait::new()).await
     }

@@ -24,7 +24,8 @@ use crate::connection::rpc::rpc;
 use crate::encryption::codec::Encrypted;
 use crate::spans;
 
-/// The delay before `ConfirmStart` is called again, after the client has given up retrying it.
+/// The delay before the worker calls `ConfirmStart` again, after the client has given up retrying it. That call
+/// announces the start of a job that is suspected of crashing workers.
 const CONFIRM_RETRY: Duration = Duration::from_secs(1);
 
 /// A finished attempt. It has no result if its task was aborted or its lease was lost before it started.
@@ -41,10 +42,10 @@ pub(super) struct Launcher {
     wake: Notify,
 }
 
-/// Notifies the pool when an attempt's task finishes or is aborted.
+/// Notifies the worker's pool of attempts when an attempt's task finishes or is aborted.
 struct CompletionGuard {
     launcher: Arc<Launcher>,
-    /// `None` once the result has been recorded.
+    /// The attempt's fencing token, or `None` once its result has been recorded.
     fence: Option<u64>,
 }
 
@@ -123,8 +124,8 @@ pub(super) fn span(context: &Context) -> Span {
     span
 }
 
-/// Confirms to the cluster that a job that is suspected of causing crashes is about to start. Returns false if the
-/// lease is lost. Other errors are retried until the pool aborts the task.
+/// Notifies the cluster that a job that is suspected of crashing workers is about to start. Returns false if the lease
+/// is lost. Other errors are retried until the task is aborted.
 async fn confirm_start(context: &Context) -> bool {
     let request = v1::ConfirmStartRequest {
         job_id: context.job_id().to_string(),

@@ -27,12 +27,13 @@ use crate::jobs::definition::Job;
 /// Limits that the protocol imposes on a worker's name and labels.
 const NAME_BYTES_MAX: usize = 128;
 const LABELS_MAX: usize = 16;
-/// The label that holds the build ID.
+/// The worker label that holds the ID of the worker's build (application version), by which rollouts route jobs.
 const BUILD_LABEL: &str = "muster.build";
-/// Maximum linger time of a group handler. It is limited because a job counts as running while it waits for its group.
+/// Maximum time for which a handler that processes jobs in groups may wait for a group to fill. It is limited because a
+/// job counts as running while it waits.
 const LINGER_MAX: Duration = Duration::from_mins(1);
-/// Default shutdown and stuck-handler timeouts. The drain period fits within the 30 seconds that orchestrators give a
-/// process to exit.
+/// Default timeouts for running jobs to finish at shutdown, for handlers to stop afterwards, and for a handler to count
+/// as stuck. The first fits within the 30 seconds that orchestrators give a process to exit.
 const DRAIN: Duration = Duration::from_secs(25);
 const STOP_GRACE: Duration = Duration::from_millis(500);
 const STUCK_AFTER: Duration = Duration::from_secs(30);
@@ -63,7 +64,7 @@ pub struct Worker {
     pub(super) stuck_after: Duration,
     pub(super) health_address: Option<String>,
     pub(super) counters: Arc<Counters>,
-    /// Cancelled when an operator drains the worker.
+    /// A token that is cancelled when an operator drains the worker, so that it receives no more jobs.
     pub(super) drained: CancellationToken,
     pub(super) end_when_drained: bool,
 }
@@ -138,7 +139,7 @@ pub struct WorkerBuilder {
     handlers: Vec<Registered>,
     hooks: Vec<Hook>,
     state: State,
-    /// The name of a state type for which more than one value was provided.
+    /// The name of a type for which the application registered more than one shared value, which makes `build` fail.
     duplicate_state: Option<&'static str>,
     concurrency: u32,
     prefetch: u32,
@@ -176,8 +177,8 @@ impl WorkerBuilder {
         self
     }
 
-    /// Sets the ID of the worker's build, by which rollouts route jobs. Defaults to the environment variable `MUSTER_BUILD`.
-    /// The ID is reported in the label `muster.build`.
+    /// Sets the ID of the worker's build (application version), by which rollouts route jobs. Defaults to the
+    /// environment variable `MUSTER_BUILD`. The ID is reported in the label `muster.build`.
     pub fn build_id(self, id: impl Into<String>) -> Self {
         self.label(BUILD_LABEL, id)
     }
@@ -219,8 +220,8 @@ impl WorkerBuilder {
         self
     }
 
-    /// Sets how long handlers have to return after the drain period has elapsed and they were asked to stop. The worker then
-    /// hands their jobs back and drops them. Defaults to 500 milliseconds.
+    /// Sets how long handlers have to return when the worker is shutting down, its drain period has elapsed and they
+    /// were asked to stop. The worker then hands their jobs back and drops them. Defaults to 500 milliseconds.
     pub fn stop_grace(mut self, grace: Duration) -> Self {
         self.stop_grace = grace;
         self

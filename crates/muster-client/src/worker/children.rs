@@ -12,7 +12,8 @@ use crate::jobs::definition::Job;
 use crate::jobs::new_job::NewJob;
 use crate::jobs::options::Enqueue;
 
-/// Maximum number and total size of one job's children. A larger report would not fit into a message.
+/// Maximum number and total size of the child jobs that one attempt can enqueue. A larger completion report would not
+/// fit into a message.
 const CHILDREN_MAX: usize = 10_000;
 const BYTES_MAX: usize = 16 << 20;
 
@@ -48,7 +49,8 @@ pub(super) fn spec_bytes(spec: &v1::JobSpec) -> usize {
     FRAMING + muster_proto::encoded_len(spec)
 }
 
-/// Converts an invalid child into a permanent failure, because the next attempt would create the same child.
+/// Converts the error for an invalid child job into a permanent failure of its parent, because the next attempt would
+/// create the same child.
 fn child_rejected(error: Error) -> JobError {
     JobError::permanent(error.to_string()).with_class("ChildRefused")
 }

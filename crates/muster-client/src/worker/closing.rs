@@ -9,22 +9,22 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::session::{Session, SessionEvent, work};
 
-/// How long to wait for the final `bye` frame to reach the node.
+/// How long a closing worker session waits for its final `bye` message to reach the node.
 const BYE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// An event from a closing session.
+/// An event from a worker session that takes no new jobs and is only finishing its running ones.
 #[derive(Debug)]
 pub(super) enum ClosingEvent {
-    /// The node sent a frame.
+    /// The node sent a message on the closing session.
     Frame(v1::NodeFrame),
-    /// The session has closed. Its leases remain valid until `until` at the latest.
+    /// The worker session has closed. The leases of its jobs remain valid until `until` at the latest.
     Over { session: u64, until: Instant },
 }
 
-/// A session that takes no new jobs and closes once its jobs have finished.
+/// A worker session that takes no new jobs and closes once its running jobs have finished.
 #[derive(Debug)]
 pub(super) struct ClosingSession {
-    /// The session's number within this worker.
+    /// The number that distinguishes this session from the worker's other sessions.
     pub(super) session: u64,
     bye: Option<oneshot::Sender<()>>,
 }
@@ -52,8 +52,8 @@ impl ClosingSession {
     }
 }
 
-/// Sends heartbeats and forwards the node's frames until `bye` fires or the session closes. Returns the time until
-/// which the session's leases remain valid.
+/// Keeps a closing worker session open: sends heartbeats and forwards the node's messages until `bye` fires or the
+/// session closes. Returns the time until which the session's leases remain valid.
 async fn keep_alive(
     mut session: Session,
     bye: oneshot::Receiver<()>,

@@ -57,7 +57,8 @@ struct Inner {
     max_attempts: u32,
     fence: u64,
     timeout: Mutex<Option<Timeout>>,
-    /// An earlier attempt was lost with its worker, so the start of this one must be confirmed.
+    /// True if the job is suspected of crashing workers, because an earlier attempt was lost with its worker. The
+    /// worker must then notify the cluster before it starts the handler.
     suspect: bool,
     claimed: AtomicBool,
     available_at: Option<SystemTime>,
@@ -69,7 +70,7 @@ struct Inner {
     notes: Arc<Notes>,
     lines: Lines,
     checkpoint: Bytes,
-    /// The latest checkpoint of this attempt, which is resent on a new session.
+    /// The state that the handler last saved for the next attempt. It is sent again if the worker opens a new session.
     saved_checkpoint: Mutex<Option<Bytes>>,
     heartbeat_timeout: Option<Duration>,
     steps: Steps,
@@ -79,7 +80,8 @@ struct Inner {
     children: Mutex<Children>,
     token: CancellationToken,
     stop: OnceLock<StopReason>,
-    /// True once the job has been passed to its group handler.
+    /// True once the job has been passed to a handler that processes jobs in groups, and is no longer waiting for its
+    /// group to fill.
     in_call: AtomicBool,
 }
 
@@ -162,8 +164,8 @@ impl Context {
         self.inner.suspect
     }
 
-    /// Returns true for the first caller only. The attempt's task calls it to start the handler, and the pool calls it to
-    /// hand the job back, so a job that was handed back never starts.
+    /// Claims the attempt, and returns true for the first caller only. The attempt's task calls it to start the
+    /// handler, and the worker's pool calls it to hand the job back, so a job that was handed back never starts.
     pub(super) fn claim(&self) -> bool {
         !self.inner.claimed.swap(true, Ordering::AcqRel)
     }
@@ -250,19 +252,20 @@ impl Context {
         self.inner.metadata.contains_key(REPLAY_OF)
     }
 
-    /// Returns true if the job is in debug mode.
+    /// Returns true if the job was enqueued in debug mode, in which workers also capture its debug-level log lines.
     pub fn is_debug(&self) -> bool {
         self.inner.metadata.get(DEBUG).is_some_and(|value| value == "true")
     }
 
-    /// Returns the time of the schedule tick that created the job, regardless of how late the job runs. A nightly
-    /// report can use it to determine which night to cover.
+    /// If a schedule created the job, returns the time for which it was scheduled, regardless of how late the job runs.
+    /// A nightly report can use it to determine which night to cover.
     pub fn scheduled_for(&self) -> Option<SystemTime> {
         let text = self.inner.metadata.get("muster-scheduled-for")?;
         text.parse::<prost_types::Timestamp>().ok()?.try_into().ok()
     }
 
-    /// Returns the job's limit keys. The handler can report one of them with [`crate::JobError::throttled`].
+    /// Returns the job's limit keys, which name the rate-limited resources that it uses. The handler can report one of
+    /// them with [`crate::JobError::throttled`].
     pub fn limit_keys(&self) -> &[String] {
         &self.inner.limit_keys
     }
@@ -280,17 +283,17 @@ impl Context {
         self.inner.sequence
     }
 
-    /// Returns the outcomes of the job's parents in its workflow, with up to 1 MiB of their results in total.
+    /// Returns the outcomes of the workflow jobs that this job depends on, with up to 1 MiB of their results in total.
     pub fn parents(&self) -> &[ParentResult] {
         &self.inner.parents
     }
 
-    /// Returns the outcome of the parent that has the given name in the workflow.
+    /// Returns the outcome of the workflow job called `name` that this job depends on.
     pub fn parent(&self, name: &str) -> Option<&ParentResult> {
         self.inner.parents.iter().find(|parent| parent.name == name)
     }
 
-    /// Returns the ID of the innermost batch that contains the job, if any.
+    /// Returns the ID of the batch that contains the job, if any. If batches are nested, this is the innermost batch.
     pub fn batch(&self) -> Option<JobId> {
         self.inner.batch
     }
@@ -395,12 +398,13 @@ impl Context {
         });
     }
 
-    /// Takes the log lines that have not been sent yet.
+    /// Takes the attempt's log lines that have not been sent to the cluster yet.
     pub(super) fn take_lines(&self) -> Option<v1::JobLog> {
         self.inner.lines.take()
     }
 
-    /// Queues the log lines and the checkpoint again, because a broken stream may have lost them.
+    /// Queues the attempt's log lines and saved checkpoint for sending again, because a broken stream may have lost
+    /// them.
     pub(super) fn resend_notes(&self) {
         if self.inner.lines.mark_unsent() {
             self.queue_log_lines();
@@ -414,7 +418,8 @@ impl Context {
         }
     }
 
-    /// Records that the job has stopped waiting for its group and has been passed to the group handler.
+    /// Records that the job has stopped waiting for other jobs, and has been passed with them to a handler that
+    /// processes jobs in groups.
     pub(super) fn begin_call(&self) {
         self.inner.in_call.store(true, Ordering::Relaxed);
     }

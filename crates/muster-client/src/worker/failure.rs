@@ -9,7 +9,8 @@ use std::time::Duration;
 use muster_proto::v1;
 use muster_proto::v1::attempt_report::Outcome;
 
-/// Limits of the protocol. Longer strings are truncated, and longer delays are capped.
+/// The protocol's limits on the class, message, details and retry delay of a handler's error. Longer strings are
+/// truncated, and longer delays are capped.
 const CLASS_MAX: usize = 128;
 const MESSAGE_MAX: usize = 4 << 10;
 const DETAILS_MAX: usize = 16 << 10;

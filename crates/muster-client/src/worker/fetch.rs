@@ -22,7 +22,7 @@ use crate::jobs::new_job::NewJob;
 use crate::jobs::states::JobState;
 use crate::workflows::ParentResult;
 
-/// The cluster's default wait time for a fetch.
+/// How long the cluster waits by default for a job to become available before a fetch call returns no jobs.
 const DEFAULT_WAIT: Duration = Duration::from_secs(20);
 
 /// Selects the jobs to lease with [`Client::fetch_jobs`].
@@ -33,7 +33,7 @@ pub struct FetchJobs {
     pub kinds: Vec<String>,
     /// Queues to fetch from. Each entry is a name, or a prefix followed by `*`. If empty, all queues are used.
     pub queues: Vec<String>,
-    /// Number of free slots, up to 100. 0 means 1. Most jobs occupy one slot.
+    /// Number of job slots that the caller has free, up to 100. 0 means 1. Most jobs occupy one slot.
     pub slots: u32,
     /// Maximum time to wait for the first job, up to 60 seconds. Defaults to 20 seconds.
     pub wait: Option<Duration>,
@@ -61,7 +61,8 @@ pub struct FetchedJob {
     pub payload: Bytes,
     /// Media type of the payload.
     pub content_type: String,
-    /// The job's limit keys. One of them can be reported with [`JobError::throttled`].
+    /// The job's limit keys, which name the rate-limited resources that it uses. One of them can be reported with
+    /// [`JobError::throttled`].
     pub limit_keys: Vec<String>,
     /// The metadata with which the job was enqueued.
     pub metadata: BTreeMap<String, String>,
@@ -75,9 +76,9 @@ pub struct FetchedJob {
     pub heartbeat_timeout: Option<Duration>,
     /// Time until the attempt times out. `None` if it has no timeout.
     pub time_left: Option<Duration>,
-    /// For a job in a workflow, the outcomes of its parents.
+    /// For a job in a workflow, the outcomes of the jobs that it depends on.
     pub parents: Vec<ParentResult>,
-    /// ID of the innermost batch that contains the job, if any.
+    /// ID of the batch that contains the job, if any. If batches are nested, this is the innermost batch.
     pub batch: Option<String>,
     /// The event that the job waited for, if it was published in time.
     pub event: Option<ReceivedEvent>,

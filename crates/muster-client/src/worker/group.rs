@@ -33,32 +33,34 @@ pub struct GroupedJob<J> {
 }
 
 impl<J: Job> GroupedJob<J> {
-    /// Reports this job's outcome immediately, independently of the other jobs in the group.
+    /// Reports this job's outcome immediately, independently of the other jobs that the handler received in the same
+    /// call.
     pub fn end(self, result: Result<J::Output, JobError>) {
         let result = result.and_then(|output| encode(&output));
         self.call.end(&self.context, Verdict::Finished(result));
     }
 }
 
-/// The outcome of one job in a group.
+/// The outcome of one of the jobs that a handler processes together in one call.
 #[derive(Clone, Debug)]
 enum Verdict {
     Finished(Result<Bytes, JobError>),
     Panicked(String),
 }
 
-/// State that all invocations of one group handler share.
+/// State that is shared by all invocations of one handler that processes jobs in groups.
 #[derive(Debug, Default)]
 struct Shared {
     /// The jobs that an invocation of the handler is currently processing.
     busy: Mutex<HashSet<JobId>>,
-    /// Notified when a job is removed from `busy`, or when an attempt leaves its group.
+    /// Notified when the handler releases a job (removing it from `busy`), or when an attempt stops waiting for its
+    /// outcome.
     changed: Notify,
 }
 
 impl Shared {
-    /// Waits until no invocation is processing the job. An earlier attempt that lost its lease may still be in a
-    /// running group, and a job must never run twice at once.
+    /// Waits until no invocation of the group handler is processing the job. An earlier attempt that lost its lease may
+    /// still be in a running invocation, and a job must never run twice at once.
     async fn wait_until_released(&self, job: JobId) {
         self.until(|| !self.busy.lock().contains(&job)).await;
     }
@@ -75,10 +77,11 @@ impl Shared {
     }
 }
 
-/// One invocation of the group handler.
+/// One invocation of a handler with a group of jobs.
 #[derive(Debug)]
 struct Call {
-    /// The jobs that have no outcome yet, by fence, each with the sender for its outcome.
+    /// The jobs of this handler invocation that have no outcome yet, by fencing token, each with the sender for its
+    /// outcome.
     open: Mutex<BTreeMap<u64, (JobId, oneshot::Sender<Verdict>)>>,
     shared: Arc<Shared>,
 }
@@ -89,7 +92,7 @@ impl Call {
         self.deliver(open, &verdict);
     }
 
-    /// Gives `verdict` to every job that has no outcome when the handler returns.
+    /// Sets `verdict` as the outcome of every job for which the group handler reported none before it returned.
     fn finish_remaining(&self, verdict: &Verdict) {
         let rest = std::mem::take(&mut *self.open.lock());
         self.deliver(rest.into_values(), verdict);
@@ -104,7 +107,8 @@ impl Call {
         self.shared.changed.notify_waiters();
     }
 
-    /// Returns true if some jobs have no outcome yet and all of them have lost their leases.
+    /// Returns true if this handler invocation still has jobs without an outcome, and all of them have lost their
+    /// leases.
     fn is_abandoned(&self) -> bool {
         let open = self.open.lock();
         !open.is_empty() && open.values().all(|(_, sender)| sender.is_closed())
@@ -117,21 +121,22 @@ struct Member<J> {
     sender: oneshot::Sender<Verdict>,
 }
 
-/// A group that is still collecting jobs.
+/// A group of jobs that is still filling, and will be passed to the handler in one call.
 struct PendingGroup<J> {
     number: u64,
     members: Vec<Member<J>>,
 }
 
 struct State<J> {
-    /// The pending group of each tenant. A group never mixes tenants.
+    /// Each tenant's group of jobs that is still filling before it is passed to the handler. A group never mixes
+    /// tenants.
     pending: HashMap<String, PendingGroup<J>>,
     number: u64,
 }
 
 impl<J: Job> State<J> {
-    /// Removes the tenant's pending group with this number and returns its members. Returns `None` if that group is no
-    /// longer pending.
+    /// Removes the tenant's group of waiting jobs if its serial number is `number`, and returns the jobs. Returns
+    /// `None` if that group has already started or been emptied.
     fn take(&mut self, tenant: &str, number: u64) -> Option<Vec<Member<J>>> {
         self.pending.get(tenant).filter(|group| group.number == number)?;
         self.pending.remove(tenant).map(|group| group.members)
@@ -140,7 +145,7 @@ impl<J: Job> State<J> {
 
 type Function<J> = Box<dyn Fn(Vec<GroupedJob<J>>) -> BoxFuture<'static, Result<(), JobError>> + Send + Sync>;
 
-/// Collects jobs into groups and invokes one group handler.
+/// Collects the jobs of one kind into groups, and calls their handler once per group.
 pub(super) struct Groups<J> {
     max_batch: usize,
     linger: Duration,
@@ -153,7 +158,8 @@ fn is_same_attempt<J>(member: &Member<J>, context: &Context) -> bool {
     member.context.fence() == context.fence()
 }
 
-/// A guard that removes an attempt from its pending group when the attempt's task finishes or is aborted.
+/// A guard that removes an attempt from the group of jobs that is waiting for the handler, when the attempt's task
+/// finishes or is aborted.
 struct GroupMembership<J: Job> {
     groups: Arc<Groups<J>>,
     context: Context,
@@ -184,7 +190,7 @@ impl<J: Job> Groups<J> {
         }
     }
 
-    /// Adds a job to a group and waits for its outcome.
+    /// Adds a job to the next group that will be passed to the handler, and waits for the job's outcome.
     pub(super) async fn run(self: Arc<Self>, job: J, context: Context) -> Result<Bytes, JobError> {
         tokio::select! {
             () = self.shared.wait_until_released(context.job_id()) => {}
@@ -251,7 +257,8 @@ impl<J: Job> Groups<J> {
         }
     }
 
-    /// Removes a job from its pending group. Returns false if the job is not in a pending group.
+    /// Removes a job from the group that is still waiting to be passed to the handler. Returns false if the job is not
+    /// in such a group.
     fn withdraw(&self, context: &Context) -> bool {
         let mut state = self.state.lock();
         let Some(pending) = state.pending.get_mut(context.tenant()) else {
@@ -268,7 +275,7 @@ impl<J: Job> Groups<J> {
         found.is_some()
     }
 
-    /// Spawns an invocation of the handler for a group.
+    /// Spawns a task that calls the handler with the given group of jobs.
     fn begin(self: &Arc<Self>, members: Vec<Member<J>>) {
         let mut open = BTreeMap::new();
         let mut jobs = Vec::new();

@@ -18,10 +18,10 @@ use super::group::{GroupedJob, Groups};
 use super::stats::Counters;
 use crate::jobs::definition::{Job, encode_output};
 
-/// Maximum size of a result, which the cluster stores with the job.
+/// Maximum size of a handler's result, which the cluster stores with the job.
 const RESULT_BYTES_MAX: usize = 64 << 10;
 
-/// The input of a raw handler.
+/// The undecoded payload that is passed to a handler for jobs without a Rust type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RawPayload {
     /// The payload bytes, as they were enqueued.
@@ -55,13 +55,14 @@ type Function = Arc<dyn Fn(RawPayload, Context) -> Running + Send + Sync>;
 /// Middleware that wraps a handler invocation.
 pub(super) type Hook = Arc<dyn Fn(Context, Run) -> Running + Send + Sync>;
 
-/// A handler, with the kind and schema versions that it accepts.
+/// A job handler that is registered with the worker, with the job kind and schema versions that it accepts.
 #[derive(Clone)]
 pub(super) struct Registered {
     pub kind: v1::WorkerKind,
     /// True if the handler runs on a blocking thread and therefore cannot be aborted.
     pub blocking: bool,
-    /// For a group handler, the maximum group size and the linger time.
+    /// For a handler that processes jobs in groups, the maximum group size and the maximum time to wait for a group to
+    /// fill.
     pub group: Option<(u32, Duration)>,
     run: Function,
 }
@@ -169,7 +170,7 @@ impl Registered {
         }
     }
 
-    /// Wraps the handler in `hooks`, with the first hook outermost.
+    /// Wraps the handler in the middleware `hooks`, with the first hook outermost.
     pub(super) fn with_hooks(mut self, hooks: &[Hook], counters: &Arc<Counters>) -> Self {
         if hooks.is_empty() {
             return self;

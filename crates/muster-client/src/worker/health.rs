@@ -20,7 +20,7 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay after a failed `accept`, which usually means that the process has no free file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
-/// The reason why each check fails, or `None` if it passes.
+/// The reasons why the worker's liveness and readiness checks fail. Each is `None` if the check passes.
 #[derive(Debug)]
 pub(super) struct Health {
     pub(super) not_live: Option<String>,

@@ -15,7 +15,7 @@ use super::stats::Counters;
 use crate::client::Client;
 use crate::jobs::id::JobId;
 
-/// The handlers, middleware and state of a [`Worker`].
+/// The handlers, middleware and state of a [`Worker`], for running jobs in unit tests without a cluster.
 #[derive(Clone)]
 pub(crate) struct InlineWorker {
     handlers: Arc<Handlers>,
@@ -30,7 +30,8 @@ impl InlineWorker {
         }
     }
 
-    /// Runs one attempt, and returns its result and children.
+    /// Runs one attempt of a job without a cluster, and returns its result and the child jobs that the handler
+    /// enqueued.
     pub(crate) async fn run(
         &self,
         client: Client,

@@ -8,11 +8,11 @@ use parking_lot::Mutex;
 
 /// Maximum size of the log that the cluster retains per attempt. Each line counts as its text plus [`LINE_OVERHEAD`].
 const BYTES_MAX: usize = 16 << 10;
-/// The fixed number of bytes that each line adds to the size of the log.
+/// The fixed number of bytes that each line adds to the size of an attempt's log, in addition to its text.
 const LINE_OVERHEAD: usize = 16;
-/// Upper bound on the encoded size of the log lines in one note.
+/// Upper bound on the encoded size of the log lines that one update from a running attempt carries.
 pub(super) const NOTE_BYTES_MAX: usize = 2 * BYTES_MAX;
-/// Maximum length of a line in bytes.
+/// Maximum length in bytes of a line in an attempt's log.
 const LINE_BYTES_MAX: usize = 4 << 10;
 
 /// The most recent log lines of an attempt. Lines are retained after they are sent, because a broken session may lose
@@ -22,15 +22,15 @@ pub(super) struct Lines(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// Number of older lines that have been dropped from `kept`.
+    /// Number of the attempt's older log lines that have been dropped from `kept` to stay within the size limit.
     before: u64,
     kept: VecDeque<v1::LogLine>,
     bytes: usize,
-    /// Number of lines that have been sent or dropped.
+    /// Number of the attempt's log lines that have been sent to the cluster or dropped.
     sent: u64,
 }
 
-/// Truncates a line to the maximum length.
+/// Truncates a line of an attempt's log to the maximum length.
 pub(super) fn truncate_line(line: &str) -> &str {
     &line[..line.floor_char_boundary(LINE_BYTES_MAX)]
 }
@@ -51,7 +51,7 @@ impl Lines {
         }
     }
 
-    /// Returns the unsent lines and marks them as sent.
+    /// Returns the log lines that have not been sent to the cluster, and marks them as sent.
     pub(super) fn take(&self) -> Option<v1::JobLog> {
         let mut state = self.0.lock();
         let from = state.sent.max(state.before);
@@ -64,7 +64,8 @@ impl Lines {
         })
     }
 
-    /// Marks all retained lines as unsent. Returns false if there are none.
+    /// Marks all retained log lines as unsent, so that they are sent to the cluster again. Returns false if there are
+    /// none.
     pub(super) fn mark_unsent(&self) -> bool {
         let mut state = self.0.lock();
         state.sent = 0;

@@ -14,34 +14,39 @@ use super::log;
 use super::secret;
 use crate::encryption::codec::Codec;
 
-/// Default interval between flushes. The cluster writes notes to its log at this interval, so sending them more often
-/// has no benefit.
+/// Default interval at which the worker sends its attempts' heartbeats, progress and checkpoints. The cluster writes
+/// them to its log at this interval, so sending them more often has no benefit.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum size of the notes in one frame, excluding the final notes of finished attempts.
+/// Maximum size of the attempt updates (progress, checkpoints and log lines) in one message to the node, excluding the
+/// final updates of finished attempts.
 const BYTES_MAX: usize = 4 << 20;
-/// Maximum size of a checkpoint before encryption, which makes it slightly larger.
+/// Maximum size of the state that a handler can save for its next attempt, measured before encryption, which makes it
+/// slightly larger.
 const CHECKPOINT_BYTES_MAX: usize = 64 << 10;
-/// Upper bound on the encoded size of a note, excluding its checkpoint and log lines.
+/// Upper bound on the encoded size of one update from a running attempt, excluding its checkpoint and log lines.
 const NOTE_OVERHEAD: usize = 1 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Notes {
     pending: Mutex<PendingNotes>,
     added: Notify,
-    /// Every progress report, for a test context. A worker sends only the latest one.
+    /// Every progress report so far, recorded only for unit tests of handlers. A real worker retains and sends only the
+    /// latest report.
     history: Option<Mutex<Vec<v1::Progress>>>,
 }
 
 #[derive(Debug, Default)]
 struct PendingNotes {
-    /// The unsent note of each attempt, by fence. A note merges all updates since the last flush.
+    /// Each attempt's unsent heartbeat, progress, checkpoint and log updates, merged into one message, by fencing
+    /// token.
     notes: BTreeMap<u64, v1::JobNote>,
-    /// When the last flush completed. `None` if the next frame can be sent immediately.
+    /// When the attempts' pending updates were last sent in full. `None` if the next ones can be sent immediately.
     sent_at: Option<Instant>,
-    /// The interval between flushes, which a job with a short heartbeat timeout reduces below [`FLUSH_INTERVAL`].
+    /// The interval at which the attempts' updates are sent. A job with a short heartbeat timeout reduces it below
+    /// [`FLUSH_INTERVAL`].
     interval: Option<Duration>,
-    /// The fence at which to resume a flush that did not fit into one frame. Without it, attempts with large notes
-    /// could starve those with higher fences.
+    /// The fencing token of the attempt at which to resume sending updates that did not fit into one message. Without
+    /// it, attempts with large updates could starve attempts with higher tokens.
     resume_from: Option<u64>,
 }
 
@@ -50,7 +55,7 @@ fn bytes(note: &v1::JobNote) -> usize {
     NOTE_OVERHEAD + lines + note.checkpoint.as_ref().map_or(0, bytes::Bytes::len)
 }
 
-/// Fails if a checkpoint of this size exceeds the limit.
+/// Fails the job permanently if a job checkpoint of `bytes` bytes exceeds the size limit.
 pub(super) fn check_checkpoint(bytes: usize) -> Result<(), JobError> {
     if bytes <= CHECKPOINT_BYTES_MAX {
         return Ok(());
@@ -85,7 +90,7 @@ impl Notes {
         self.pending.lock().notes.get(&fence)?.checkpoint.clone()
     }
 
-    /// Shortens the flush interval enough to keep a lease with this heartbeat timeout.
+    /// Shortens the interval at which heartbeats are sent, so that a job with this heartbeat timeout keeps its lease.
     pub(super) fn adapt_to_timeout(&self, heartbeat_timeout: Duration) {
         let mut pending = self.pending.lock();
         pending.interval = Some(pending.interval.unwrap_or(FLUSH_INTERVAL).min(heartbeat_timeout / 8));
@@ -103,12 +108,13 @@ impl Notes {
         }
     }
 
-    /// Waits until a note is added to the empty buffer. Cancel-safe.
+    /// Waits until an attempt queues a heartbeat or other update while none is pending. Cancel-safe.
     pub(super) async fn wait_for_note(&self) {
         self.added.notified().await;
     }
 
-    /// Returns the time of the next flush, or `None` if no notes are pending.
+    /// Returns the time at which the attempts' pending heartbeats and other updates must be sent, or `None` if there
+    /// are none.
     pub(super) fn due_at(&self) -> Option<Instant> {
         let pending = self.pending.lock();
         let due = || {
@@ -119,13 +125,14 @@ impl Notes {
         (!pending.notes.is_empty()).then(due)
     }
 
-    /// Returns an upper bound on the encoded size of an attempt's pending note.
+    /// Returns an upper bound on the encoded size of the unsent updates of the attempt with this fencing token.
     pub(super) fn bytes_of(&self, fence: u64) -> usize {
         self.pending.lock().notes.get(&fence).map_or(0, bytes)
     }
 
-    /// Takes the notes for the next frame: the final notes of the `finished` attempts, and as many other notes as fit.
-    /// Notes of attempts that no longer hold a lease are discarded.
+    /// Takes the attempt updates (heartbeats, progress, checkpoints and log lines) for the next message to the node:
+    /// those of the `finished` attempts, and as many others as fit. Updates of attempts that no longer hold a lease are
+    /// discarded.
     pub(super) fn take<'a>(
         &self,
         finished: impl Iterator<Item = u64>,

@@ -18,9 +18,9 @@ pub(super) struct Pulse {
     address: String,
     channel: Channel,
     ttl: Duration,
-    /// The latest time at which the node was known to be alive and in contact with the cluster.
+    /// The latest time at which the worker session's node was known to be alive and in contact with the cluster.
     alive_at: Instant,
-    /// When the last probe was sent.
+    /// When the worker last sent a status request to check that the session's node is alive.
     probed_at: Instant,
     probe: Option<BoxFuture<'static, bool>>,
 }
@@ -44,17 +44,20 @@ impl Pulse {
         }
     }
 
-    /// Records that a message from the node has arrived.
+    /// Records that a message has arrived from the session's node, which extends the time for which the worker
+    /// considers its leases valid.
     pub(super) fn record_message(&mut self) {
         self.alive_at = Instant::now();
     }
 
-    /// Returns the time at which the leases expire unless the node sends another message or responds to a probe.
+    /// Returns the time at which the worker must assume that the session's leases have expired, unless the node sends
+    /// another message or responds to a probe.
     pub(super) fn leases_until(&self) -> Instant {
         self.alive_at + self.ttl
     }
 
-    /// Probes the node periodically, and completes when the leases expire while the stream is still open. Cancel-safe.
+    /// Periodically checks that the session's node is alive, and completes once it has been silent for so long that the
+    /// leases have expired, although the stream is still open. Cancel-safe.
     pub(super) async fn lost(&mut self) {
         loop {
             let until = self.leases_until();
@@ -78,7 +81,7 @@ impl Pulse {
     }
 }
 
-/// Waits for the result of the probe, or forever if no probe is in flight. Cancel-safe.
+/// Waits for the result of the node's liveness probe, or forever if no probe is in flight. Cancel-safe.
 async fn probe_result(probe: &mut Option<BoxFuture<'static, bool>>) -> bool {
     match probe {
         Some(probe) => probe.await,

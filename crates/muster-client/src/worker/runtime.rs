@@ -22,10 +22,11 @@ use super::{signal, thread};
 use crate::duration::after;
 use crate::error::{Attempt, Result, final_error, local};
 
-/// The exit status of a stuck worker: `EX_SOFTWARE` in `sysexits.h`.
+/// The exit status of a worker that exits because its handlers do not stop: `EX_SOFTWARE` in `sysexits.h`.
 const EXIT_STUCK: i32 = 70;
 const NO_SESSION: &str = "the worker has no session with the cluster";
-/// How long to wait for the final reports to be acknowledged, and for the `bye` frame to reach the node.
+/// How long a worker that is shutting down waits for its final reports to be acknowledged, and for its `bye` message to
+/// reach the node.
 const BYE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to avoid a node after it has asked the worker to move to another node.
 const AVOID_DRAINED_NODE_FOR: Duration = Duration::from_secs(5);
@@ -35,14 +36,16 @@ enum Phase {
     Working,
     /// The worker takes no new jobs, and running jobs may continue until this time.
     Draining(Instant),
-    /// Handlers have been asked to stop, and their jobs are handed back at this time.
+    /// The drain period has elapsed and handlers have been asked to stop. Their jobs are handed back to the cluster at
+    /// this time.
     Stopping(Instant),
     /// All jobs have been reported or handed back, and the worker waits for acknowledgements until this time.
     Leaving(Instant),
 }
 
 impl Phase {
-    /// Returns the latest time at which the next phase starts.
+    /// Returns the latest time at which the worker's shutdown moves to its next phase, or `None` if it is not shutting
+    /// down.
     fn deadline(&self) -> Option<Instant> {
         match self {
             Self::Working => None,
@@ -105,7 +108,8 @@ impl Worker {
         result.map(|()| worker.counters.snapshot())
     }
 
-    /// Runs the main loop. Returns the worker, so that the handlers' state is dropped on the handlers' runtime.
+    /// Runs the worker's main loop, and exits the process if its handlers are stuck. Returns the worker, so that the
+    /// handlers' state is dropped on the handlers' runtime.
     async fn supervise(self, handlers: Handle, stop: CancellationToken) -> (Self, Result<()>) {
         let (closing_tx, closing_events) = mpsc::unbounded_channel();
         let mut main_loop = MainLoop {
@@ -139,7 +143,8 @@ impl Worker {
 struct MainLoop {
     worker: Worker,
     pool: Pool,
-    /// Sessions on drained nodes whose jobs are still running.
+    /// The worker's earlier sessions on nodes that are being drained, which stay open until their running jobs have
+    /// finished.
     closing_sessions: Vec<ClosingSession>,
     closing_tx: mpsc::UnboundedSender<ClosingEvent>,
     closing_rx: mpsc::UnboundedReceiver<ClosingEvent>,
@@ -149,7 +154,7 @@ struct MainLoop {
     watchdog: Watchdog,
     health: watch::Sender<Health>,
     has_session: bool,
-    /// The reason why the process exits after the shutdown.
+    /// If handlers are stuck, a description of them. The worker then exits the process once it has shut down.
     stuck: Option<String>,
 }
 
@@ -193,7 +198,7 @@ impl MainLoop {
         }
     }
 
-    /// Opens a session, trying nodes in turn. Returns `None` if the worker finishes shutting down first.
+    /// Opens a worker session, trying nodes in turn. Returns `None` if the worker finishes shutting down first.
     async fn connect(&mut self, first: bool) -> Result<Option<Session>> {
         loop {
             let open = session::open(self.worker.client.clone(), self.worker.hello.clone());
@@ -231,7 +236,8 @@ impl MainLoop {
         }
     }
 
-    /// Handles an event from a closing session. Reports for that session's jobs are sent through the current session.
+    /// Handles an event from an earlier session that is only finishing its running jobs. Reports for those jobs are
+    /// sent through the current session.
     fn on_closing_event(&mut self, closing_events: ClosingEvent) {
         match closing_events {
             ClosingEvent::Frame(frame) => {
@@ -249,7 +255,7 @@ impl MainLoop {
         }
     }
 
-    /// Closes each closing session that has no outstanding jobs or reports.
+    /// Closes each earlier session on a drained node once it has no outstanding jobs or reports.
     fn close_idle_sessions(&mut self) {
         for closing in &mut self.closing_sessions {
             if !self.pool.has_leases_up_to(closing.session) {
@@ -342,14 +348,15 @@ impl MainLoop {
         !matches!(self.phase, Phase::Working) || self.worker.drained.is_cancelled()
     }
 
-    /// Waits for the node to receive the `bye` frame and close the stream.
+    /// Waits, with a timeout, for the node to receive the worker's final `bye` message and close the stream.
     async fn close(mut session: Session, outgoing: mpsc::Sender<muster_proto::v1::WorkRequest>) {
         drop(outgoing);
         let ending = async { while let SessionEvent::Frame(_) = session.next(false).await {} };
         let _ = tokio::time::timeout(BYE_TIMEOUT, ending).await;
     }
 
-    /// Starts the drain period. Running jobs continue, and jobs that have not started are handed back.
+    /// Starts a graceful shutdown. Running jobs continue for the drain period, and jobs that have not started are
+    /// handed back.
     fn begin_drain(&mut self) {
         self.phase = Phase::Draining(after(Instant::now(), self.worker.drain));
         // Signals received so far count as part of the first shutdown request.
@@ -357,12 +364,13 @@ impl MainLoop {
         self.pool.return_waiting();
     }
 
-    /// Returns true if a second signal would shorten the shutdown.
+    /// Returns true if the worker is shutting down and still waiting for jobs, so that a second termination signal
+    /// would shorten the shutdown.
     fn may_hurry(&self) -> bool {
         matches!(self.phase, Phase::Draining(_) | Phase::Stopping(_))
     }
 
-    /// Cuts the drain period short and hands back all running jobs.
+    /// Cuts the graceful shutdown short after a second signal, and hands all running jobs back to the cluster.
     fn hand_back(&mut self) {
         tracing::info!(
             running = self.pool.running(),
@@ -372,7 +380,8 @@ impl MainLoop {
         self.phase = Phase::Leaving(Instant::now() + BYE_TIMEOUT);
     }
 
-    /// Returns the time of the next timer: a lease expiry, a phase deadline, a flush of notes or a watchdog check.
+    /// Returns the time at which the worker's main loop must next wake: for a lease expiry, a shutdown deadline,
+    /// pending heartbeats or a health check.
     fn wakes_at(&self) -> Instant {
         // Notes that are already due need no timer, because they are sent as soon as the stream has capacity.
         let notes = self.pool.notes_due_at().filter(|at| *at > Instant::now());
@@ -380,7 +389,8 @@ impl MainLoop {
         deadlines.chain(notes).fold(self.watchdog.due_at(), Instant::min)
     }
 
-    /// Checks the handlers' runtime and the abandoned handlers, and publishes the result to the health endpoint.
+    /// Checks whether the handlers' runtime is blocked and whether handlers have outlived their leases, and publishes
+    /// the result to the health endpoint. Starts a shutdown if the worker is stuck.
     fn check_health(&mut self, now: Instant) {
         let started = self.worker.counters.started.load(Ordering::Relaxed);
         let blocked = self.watchdog.check(now, started);

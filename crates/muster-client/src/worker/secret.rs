@@ -12,7 +12,8 @@ use crate::encryption::codec::Codec;
 /// cluster stores.
 const PROGRESS_BYTES_MAX: usize = 256;
 
-/// Encrypts the result or error of an outcome. `job` is the job's ID, and `owner` is its tenant and kind.
+/// Encrypts the result or error in an attempt's outcome, if the client has a keyring. `job` is the job's ID, and
+/// `owner` is its tenant and kind.
 pub(super) fn seal(codec: &Codec, owner: (&str, &str), limit_keys: &[String], job: &str, outcome: Outcome) -> Outcome {
     if !codec.encrypts() {
         return outcome;
@@ -47,7 +48,7 @@ pub(super) fn seal(codec: &Codec, owner: (&str, &str), limit_keys: &[String], jo
     }
 }
 
-/// Encrypts the checkpoint and the progress message of a note.
+/// Encrypts the checkpoint and the progress message in an update from a running attempt.
 pub(super) fn seal_note(codec: &Codec, context: &Context, mut note: v1::JobNote) -> v1::JobNote {
     let (tenant, kind) = (context.tenant(), context.kind());
     note.checkpoint = note

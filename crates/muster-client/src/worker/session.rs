@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::connection::rpc::MESSAGE_MAX;
 use crate::error::{Attempt, is_from_cluster, local, no_response};
 
-/// An open session.
+/// A worker's open stream to one node, over which it receives jobs and reports their outcomes.
 pub(super) struct Session {
     pub(super) address: String,
     pub(super) ttl: Duration,
@@ -25,22 +25,23 @@ pub(super) struct Session {
     pulse: Pulse,
 }
 
-/// An event from a session.
+/// An event on a worker's stream to its node.
 #[derive(Debug)]
 pub(super) enum SessionEvent {
-    /// The node sent a frame.
+    /// The node sent a message with new jobs, acknowledgements or stop requests.
     Frame(v1::NodeFrame),
     /// The session has closed. Its jobs may keep running until `leases_until` at the latest.
     Over { leases_until: Instant },
 }
 
-/// The reason why a session could not be opened.
+/// The reason why a worker could not open a session on the node at `address`.
 pub(super) struct OpenFailure {
     pub(super) address: String,
     pub(super) attempt: Attempt,
 }
 
-/// Opens a session on the client's preferred node. Every step has a timeout.
+/// Opens a worker session on the leader, or on another node if the leader is unknown or is being avoided. Every step
+/// has a timeout.
 pub(super) async fn open(client: Client, hello: v1::WorkerHello) -> Result<Session, OpenFailure> {
     let members = client.members();
     let pick = members.pick();
@@ -113,8 +114,8 @@ fn retry_if_session_closed(attempt: Attempt) -> Attempt {
 }
 
 impl Session {
-    /// Waits for the next event. If `busy` is true, the worker holds leases, and the session is treated as closed once
-    /// they must be presumed expired. Cancel-safe.
+    /// Waits for the node's next message or for the session to close. If `busy` is true, the worker holds leases, and
+    /// the session is treated as closed once the node has been silent for the session's TTL. Cancel-safe.
     pub(super) async fn next(&mut self, busy: bool) -> SessionEvent {
         loop {
             tokio::select! {
@@ -150,12 +151,14 @@ impl Session {
         }
     }
 
-    /// Returns the time at which the leases expire unless the node shows that it is alive.
+    /// Returns the time at which the worker must assume that this session's leases have expired, unless the node shows
+    /// that it is alive.
     pub(super) fn leases_until(&self) -> Instant {
         self.pulse.leases_until()
     }
 
-    /// Returns the sender for outgoing frames. It has capacity once the transport has taken the previous frame.
+    /// Returns the sender for the worker's messages to the node. It has capacity once the transport has taken the
+    /// previous message.
     pub(super) fn outgoing(&self) -> mpsc::Sender<v1::WorkRequest> {
         self.outgoing.clone()
     }

@@ -21,12 +21,12 @@ pub async fn shutdown_signal() {
     });
 }
 
-/// Returns a receiver that is notified of each signal after the first.
+/// Returns a receiver that is notified of each termination signal after the first.
 pub(super) fn subscribe_repeats() -> watch::Receiver<()> {
     REPEAT_SIGNALS.subscribe()
 }
 
-/// Waits for another signal. Cancel-safe.
+/// Waits for a further termination signal after the shutdown has started. Cancel-safe.
 pub(super) async fn wait_for_repeat(repeats: &mut watch::Receiver<()>) {
     // The sender is never dropped.
     if repeats.changed().await.is_err() {

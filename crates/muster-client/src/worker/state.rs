@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// A map with at most one value per type.
+/// The values that a worker's handlers share, such as a connection pool, with at most one value per type.
 #[derive(Clone, Default)]
 pub(super) struct State(HashMap<TypeId, Arc<dyn Any + Send + Sync>>);
 

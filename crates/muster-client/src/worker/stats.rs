@@ -16,7 +16,7 @@ pub struct WorkerStats {
     pub failed: u64,
     /// Number of attempts whose handler panicked.
     pub panicked: u64,
-    /// Number of attempts that their handler snoozed.
+    /// Number of attempts whose handler asked for the job to run again after a delay.
     pub snoozed: u64,
     /// Number of attempts that were postponed because a downstream service was throttling requests.
     pub throttled: u64,

@@ -17,16 +17,18 @@ use crate::client::Client;
 use crate::connection::rpc::rpc;
 use crate::encryption::codec::Codec;
 
-/// The completed steps of a job, and the client that stores new steps.
+/// The stored results of a job's completed steps, which later attempts skip, and the client that stores new results.
 #[derive(Debug)]
 pub(super) struct Steps {
     client: Client,
     done: Mutex<HashMap<String, Bytes>>,
-    /// The names of the steps that this attempt is running or has returned from.
+    /// The names of the handler's steps that are running or have succeeded in this attempt, for rejecting a repeated
+    /// name.
     used: Mutex<HashSet<String>>,
 }
 
-/// Frees a step's name if the step fails or is dropped, so that the handler can try it again.
+/// A guard that reserves the name of a handler's step. It frees the name if the step fails or is dropped, so that the
+/// handler can try the step again.
 struct Reservation<'a> {
     steps: &'a Steps,
     name: &'a str,

@@ -75,7 +75,7 @@ impl TestContext {
         self.change(|job| (job.attempt, job.max_attempts) = (attempt, max_attempts))
     }
 
-    /// Adds a step that an earlier attempt stored.
+    /// Adds the result of a step as if an earlier attempt had stored it, so that the handler skips that step.
     pub fn with_step(self, name: impl Into<String>, result: impl Serialize) -> Self {
         let (name, result) = (name.into(), json(result));
         self.change(|job| job.steps.push(v1::Step { name, result }))
@@ -91,7 +91,7 @@ impl TestContext {
         self.change(|job| drop(job.metadata.insert(key.into(), value.into())))
     }
 
-    /// Adds a parent in the job's workflow that succeeded with this result.
+    /// Adds a workflow job called `name` that this job depends on, and that succeeded with this result.
     pub fn with_parent(self, name: impl Into<String>, result: impl Serialize) -> Self {
         let parent = v1::ParentResult {
             name: name.into(),

@@ -17,7 +17,7 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Code, Request, Response, Status, Streaming};
 use tonic_types::{ErrorDetails, StatusExt};
 
-/// The scripted response to a frame or a call.
+/// The response that a fake node is scripted to give to a call, or to a batch of jobs on an enqueue stream.
 #[derive(Clone)]
 pub enum Act {
     Accept,
@@ -29,7 +29,7 @@ pub enum Act {
     Silent,
     /// Rejects every item with this code, reason and retry delay.
     Reject(Code, &'static str, Option<Duration>),
-    /// Accepts once the test allows it.
+    /// The fake node accepts the request once the test signals this `Notify`.
     AcceptAfter(Arc<tokio::sync::Notify>),
     /// Responds with a status that lacks Muster's error details, as a proxy would.
     Intercept(Code),
@@ -46,13 +46,13 @@ pub struct Cluster {
     pub members: Arc<Mutex<Vec<String>>>,
     /// The request IDs of administrative calls, in order of arrival.
     pub requests: Arc<Mutex<Vec<String>>>,
-    /// If set, the nodes never respond to status requests.
+    /// If set, the fake nodes never respond to requests for the cluster's status.
     pub mute: Arc<AtomicBool>,
     /// The API key that every call and stream must present. If empty, no key is required.
     pub key: Arc<Mutex<String>>,
 }
 
-/// A worker's stream as the node sees it.
+/// The fake node's end of a worker's stream, through which a test leases jobs and reads reports.
 pub struct WorkerStream {
     pub hello: v1::WorkerHello,
     pub from_worker: mpsc::Receiver<v1::WorkerFrame>,
@@ -69,7 +69,7 @@ impl WorkerStream {
         self.lease(leased(fence, kind, payload)).await;
     }
 
-    /// Leases a job that occupies `slots` slots.
+    /// Sends the worker a job that occupies `slots` slots.
     pub async fn wide_job(&self, fence: u64, kind: &str, payload: &str, slots: u32) {
         let job = v1::LeasedJob {
             slots,
@@ -90,7 +90,7 @@ impl WorkerStream {
         self.ack_as(report, result, v1::JobState::Unspecified).await;
     }
 
-    /// Acknowledges a report, and includes the job's resulting state.
+    /// Acknowledges the worker's report of an attempt's outcome, and includes the job's resulting state.
     pub async fn ack_as(&self, report: &v1::AttemptReport, result: v1::report_ack::Result, state: v1::JobState) {
         let ack = v1::ReportAck {
             job_id: report.job_id.clone(),
@@ -130,7 +130,7 @@ impl WorkerStream {
             .expect("the worker's stream ended")
     }
 
-    /// Returns the next report, skipping frames that contain none.
+    /// Returns the next attempt outcome that the worker reports, skipping messages that contain none.
     pub async fn report(&mut self) -> v1::AttemptReport {
         loop {
             if let Some(report) = self.next().await.reports.pop() {
@@ -177,9 +177,9 @@ struct Service {
 /// A record of the requests that the node received.
 #[derive(Default)]
 pub struct Log {
-    /// The job IDs in each frame.
+    /// The job IDs in each message that the fake node received on an enqueue stream.
     pub frames: Vec<Vec<String>>,
-    /// The jobs of all frames.
+    /// All jobs that the fake node received on enqueue streams, in order.
     pub jobs: Vec<v1::JobSpec>,
     pub calls: usize,
     pub tenants: HashSet<String>,
@@ -193,7 +193,7 @@ pub struct Fake {
 }
 
 impl Fake {
-    /// Starts a node that responds to the n-th frame or call with `script(n)`.
+    /// Starts a fake node that responds to the n-th enqueue stream message, or the n-th call, with `script(n)`.
     pub async fn start(cluster: &Cluster, script: impl Fn(usize) -> Act + Send + Sync + 'static) -> Self {
         Self::start_with_ttl(cluster, Duration::from_secs(10), script).await
     }

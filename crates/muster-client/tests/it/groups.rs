@@ -1,4 +1,4 @@
-//! Tests for group handlers.
+//! Tests for handlers that process several jobs in one call.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::fake::{Act, Cluster, Fake, WorkerStream, leased, within};
 
-/// A linger time that is long enough for a group to fill up.
+/// A maximum wait for a group of jobs that is long enough for the group to fill up first.
 const LONG: Duration = Duration::from_mins(1);
 
 #[derive(Serialize, Deserialize)]
@@ -41,7 +41,7 @@ fn start(worker: WorkerBuilder) -> oneshot::Sender<()> {
     stop
 }
 
-/// Collects the outcomes of `jobs` attempts, by fence.
+/// Waits until the worker has reported the outcomes of `jobs` attempts, and returns them by fencing token.
 async fn outcomes(session: &mut WorkerStream, jobs: usize) -> BTreeMap<u64, Outcome> {
     let mut outcomes = BTreeMap::new();
     while outcomes.len() < jobs {

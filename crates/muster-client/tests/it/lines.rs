@@ -19,8 +19,8 @@ impl Job for Import {
     type Output = ();
 }
 
-/// Returns the next batch of log lines: the number of earlier lines, the lines, and whether the same frame contained a
-/// report.
+/// Waits for the worker's next batch of log lines. Returns the number of earlier lines, the lines, and whether the same
+/// message reported an attempt's outcome.
 async fn lines(session: &mut WorkerStream) -> (u64, Vec<String>, bool) {
     loop {
         let frame = session.next().await;

@@ -38,7 +38,7 @@ impl Lines {
         (lines, tracing::subscriber::set_default(subscriber))
     }
 
-    /// Waits for a line that contains `words`, and returns it.
+    /// Waits for a captured log line that contains `words`, and returns it.
     async fn with(&self, words: &str) -> String {
         within(async {
             loop {

@@ -23,7 +23,7 @@ async fn enqueue(client: &Client) -> Result<muster_client::Enqueued, Error> {
     within(client.enqueue_raw(RawJob::new("k", "x"), Enqueue::new())).await
 }
 
-/// Returns a script that applies `act` to the first frame and accepts all later frames.
+/// Returns a script for a fake node that responds to the first request with `act` and accepts all later requests.
 fn first(act: Act) -> impl Fn(usize) -> Act + Send + Sync + 'static {
     move |number| if number == 0 { act.clone() } else { Act::Accept }
 }

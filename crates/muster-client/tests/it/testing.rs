@@ -31,7 +31,8 @@ impl Job for Receipt {
 
 type Charges = Arc<AtomicU32>;
 
-/// Charges an order in a step, and enqueues its receipt. The first attempt of order 0 fails after the step.
+/// A sample handler that charges an order in a durable step, and enqueues its receipt. The first attempt of order 0
+/// fails after the step.
 async fn order(Order(cents): Order, context: Context) -> Result<u32, JobError> {
     let charges = context.state::<Charges>()?;
     context.progress(1, 2, "steps", "charging");

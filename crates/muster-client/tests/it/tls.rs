@@ -17,7 +17,7 @@ use tokio_rustls::rustls::{RootCertStore, ServerConfig, crypto};
 
 use crate::fake::{Act, Cluster, Fake, within};
 
-/// A CA that issues certificates and stores its own certificate in a file.
+/// A test certificate authority that issues certificates and stores its own certificate in a file.
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
     pem: String,

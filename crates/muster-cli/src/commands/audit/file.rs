@@ -1,4 +1,5 @@
-//! `muster audit verify FILE`: recomputes the hashes of an export, as `docs/security/audit.md` specifies them.
+//! `muster audit verify FILE`: recomputes the hash chain of an exported audit log, as `docs/security/audit.md`
+//! specifies it.
 
 use std::path::Path;
 
@@ -9,15 +10,16 @@ use sha2::{Digest, Sha256};
 use crate::failure::Failure;
 use crate::output::{Output, human};
 
-/// The requirements that an export must meet.
+/// The options for verifying an exported audit log.
 pub(super) struct Rules {
-    /// The number and hash of a record that must be in the file.
+    /// The number and hash of an audit record that the user saved earlier, and that must be in the exported file.
     pub(super) known: Option<(u64, String)>,
     pub(super) allow_gaps: bool,
     pub(super) skip_old: bool,
 }
 
-/// One line of an export. An unknown field would not be covered by the hash, so it is an error.
+/// One audit record, as a line of an exported audit log. An unknown field would not be covered by the hash, so it is an
+/// error.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Record {
@@ -44,7 +46,8 @@ struct Record {
 }
 
 impl Record {
-    /// Computes the record's hash. Returns `None` if `at` is not a timestamp.
+    /// Computes the audit record's SHA-256 hash from its fields and the previous record's hash. Returns `None` if `at`
+    /// is not a timestamp.
     fn computed_hash(&self) -> Option<String> {
         let fields: [&str; 16] = [
             &self.previous_hash,
@@ -77,9 +80,9 @@ struct Summary {
     verified: u64,
     skipped: u64,
     gaps: u64,
-    /// The number of the first verified record.
+    /// The sequence number of the first audit record whose hash was verified.
     first: u64,
-    /// The number and hash of the last record.
+    /// The sequence number and hash of the last audit record that was read.
     last: (u64, String),
 }
 

@@ -1,4 +1,4 @@
-//! `muster audit …`
+//! `muster audit …`: lists, exports and verifies the audit log, and sets its retention.
 
 mod file;
 
@@ -15,7 +15,7 @@ use crate::input::parse;
 use crate::output::human;
 use crate::output::lines::LineWriter;
 
-/// The maximum number of records to request per call.
+/// The maximum number of audit records to request per call.
 const PAGE_SIZE: u32 = 1_000;
 
 /// Subcommands for the audit log.
@@ -343,7 +343,8 @@ fn csv(record: &AuditRecord) -> String {
     cells.map(cell).join(",")
 }
 
-/// Quotes a field as in RFC 4180. Text that a spreadsheet would interpret as a formula stays text.
+/// Quotes a CSV field as in RFC 4180. Text that a spreadsheet would interpret as a formula is prefixed with an
+/// apostrophe.
 fn cell(text: &str) -> String {
     let text = if text.starts_with(['=', '+', '-', '@', '\t', '\r']) {
         format!("'{text}")

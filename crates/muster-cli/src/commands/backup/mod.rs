@@ -1,4 +1,4 @@
-//! `muster backup …`
+//! `muster backup …`: creates, lists, verifies, restores and prunes backups, and generates their keys.
 
 mod text;
 
@@ -21,9 +21,10 @@ use crate::failure::Failure;
 use crate::input::global::Format;
 use crate::input::parse;
 
-/// Timeout for the leader's response once another node has responded.
+/// The timeout for requesting the backup status from the leader, after another node has already reported its own.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
-/// The first step of every operation on a backup location.
+/// The progress bar's label while the backups in a location are listed, which is the first step of every operation on
+/// it.
 const LISTING: &str = "listing backups";
 
 /// Subcommands for backups.
@@ -175,7 +176,8 @@ async fn status(run: &Run) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Connects to the leader, which archives the log. Returns `None` unless the leader is a different node.
+/// Returns a client for the leader, which archives the log and therefore knows the archive's status. Returns `None` if
+/// the leader is unknown or is `queried_node` itself.
 async fn leader(run: &Run, queried_node: u64) -> Option<Client> {
     let status = run.client.cluster_status().await.ok()?;
     let is_other_leader =

@@ -14,10 +14,10 @@ use crate::commands::jobs::enqueue::{EnqueueArgs, template};
 use crate::failure::Failure;
 use crate::output::human;
 
-/// Maximum number of jobs in flight.
+/// The maximum number of jobs that `muster batch add` sends before it waits for their acknowledgements.
 const IN_FLIGHT_MAX: usize = 5_000;
-/// The maximum size of the input file. The whole file is read first, so that no job is added if even its last line is
-/// invalid.
+/// The maximum size of the payload file of `muster batch add`. The whole file is read first, so that no job is added if
+/// even its last line is invalid.
 const BYTES_MAX: u64 = 1 << 30;
 
 /// Jobs that differ only in their payloads.
@@ -37,7 +37,8 @@ pub struct AddArgs {
     job: EnqueueArgs,
 }
 
-/// The options that apply only to a single job.
+/// The options of `muster job enqueue` that apply only to a single job, and that `muster batch add` therefore hides and
+/// rejects.
 const SINGLE_JOB_OPTIONS: [&str; 5] = ["payload", "content_type", "key", "batch", "wait"];
 
 fn hide_single(arg: clap::Arg) -> clap::Arg {

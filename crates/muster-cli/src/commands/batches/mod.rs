@@ -1,4 +1,4 @@
-//! `muster batch …`
+//! `muster batch …`: creates, fills, inspects and cancels batches, which are sets of jobs that are tracked as a whole.
 
 pub(crate) mod add;
 

@@ -133,7 +133,7 @@ pub(super) async fn transfer_leader(run: &Run, node: u64) -> Result<(), Failure>
     Ok(())
 }
 
-/// Warns about reduced fault tolerance when the cluster shrinks.
+/// Prints a warning if fewer than three voters remain, because the cluster then cannot tolerate a voter's failure.
 async fn warn_if_few_voters(run: &Run) {
     let Ok(status) = run.client.cluster_status().await else {
         return;

@@ -1,4 +1,4 @@
-//! `muster cluster clock …`
+//! `muster cluster clock …`: resets the cluster's clock to the nodes' system time.
 
 use std::time::Duration;
 

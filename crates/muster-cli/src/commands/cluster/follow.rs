@@ -14,10 +14,12 @@ use crate::views::cluster;
 
 /// The interval at which the cluster status is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Time within which every reachable node learns of a change and a new leader is elected.
+/// The time within which every reachable node is expected to learn of a membership change, and a new leader to be
+/// elected.
 const PROPAGATION_DELAY: Duration = Duration::from_secs(3);
 
-/// Reports progress to the user.
+/// Shows the progress of a membership change or node drain: as a spinner on a terminal, and otherwise as one line per
+/// step.
 struct ProgressReporter<'a> {
     run: &'a Run,
     bar: Option<ProgressBar>,
@@ -101,7 +103,7 @@ pub(super) async fn change(run: &Run, action: &str, id: u64) -> Result<(), Failu
 }
 
 /// Waits until an aborted membership change has finished and prints its outcome. Fails if the change was applied
-/// regardless.
+/// despite the abort.
 pub(super) async fn aborted_change(run: &Run, action: &str, id: u64) -> Result<(), Failure> {
     let change = wait_until_finished(run, id).await;
     show(run, &change);

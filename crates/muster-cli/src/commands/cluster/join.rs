@@ -86,7 +86,8 @@ fn is_remaining_member(member: &MemberInfo, new: &NewNode) -> bool {
     Some(member.node_id) != new.replaces && member.node_id != new.node_id
 }
 
-/// Rejects the address of a member, even a stopped one, unless the new node replaces that member.
+/// Fails if the new node would use the address of an existing member, even a stopped one, unless it replaces that
+/// member.
 fn check_addresses_unused(members: &[MemberInfo], new: &NewNode) -> Result<(), String> {
     for member in members.iter().filter(|member| is_remaining_member(member, new)) {
         for address in [&new.api_address, &new.peer_address] {

@@ -1,4 +1,4 @@
-//! `muster cluster …`
+//! `muster cluster …`: shows the cluster's status, changes its membership, drains nodes and finishes upgrades.
 
 mod change;
 mod clock;
@@ -21,7 +21,7 @@ use crate::input::parse;
 use crate::output::human;
 use crate::views::cluster;
 
-/// Delay before the command reports that it is still waiting.
+/// How long a call may take before the command tells the user that it is still waiting for the cluster.
 const SLOW_CALL_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// Subcommands for the cluster.
@@ -207,7 +207,7 @@ async fn status(run: &Run) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Waits for a call, and prints the addresses that have not responded if it is slow.
+/// Awaits a call to the cluster. If the call is slow, prints the node addresses that the command is still waiting for.
 async fn with_slow_notice<T>(run: &Run, call: impl Future<Output = T>) -> T {
     let mut call = std::pin::pin!(call);
     tokio::select! {

@@ -1,4 +1,5 @@
-//! `muster cluster recover`
+//! `muster cluster recover`: creates a new cluster from a surviving node after a majority of the nodes is permanently
+//! lost.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,4 @@
-//! `muster cluster token …`
+//! `muster cluster token …`: creates, lists and revokes the single-use tokens with which new nodes join.
 
 use std::time::{Duration, SystemTime};
 

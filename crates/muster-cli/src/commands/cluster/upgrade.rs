@@ -1,4 +1,4 @@
-//! `muster cluster upgrade`.
+//! `muster cluster upgrade`: enables a new release's features once all nodes run it.
 
 use clap::Args;
 
@@ -18,7 +18,8 @@ pub struct UpgradeArgs {
     check: bool,
 }
 
-/// Shows the feature levels that each node supports, then raises the cluster's level unless `--check` is given.
+/// Shows the feature levels (versioned sets of features) that each node supports, then raises the cluster's level
+/// unless `--check` is given.
 pub(super) async fn run(run: &Run, args: UpgradeArgs) -> Result<(), Failure> {
     let failed = |error| Failure::new("raise the feature level", error);
     let before = run.client.upgrade_info().await.map_err(failed)?;

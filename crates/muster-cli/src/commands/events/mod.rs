@@ -1,4 +1,4 @@
-//! `muster event …`
+//! `muster event …`: publishes events, which trigger rules and unblock waiting jobs.
 
 pub(crate) mod rules;
 

@@ -1,4 +1,4 @@
-//! `muster event rule …`
+//! `muster event rule …`: manages the rules that enqueue a job for each matching event.
 
 use std::time::SystemTime;
 

@@ -1,4 +1,5 @@
-//! `muster job cancel` and `muster job cancel-grace`.
+//! `muster job cancel` and `muster job cancel-grace`: cancel jobs, and set how long a cancelled running job has to
+//! stop.
 
 use std::fmt::Write as _;
 use std::time::Duration;

@@ -171,7 +171,8 @@ pub(super) async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure>
     wait::require_success(action, id, job.state, job.failure)
 }
 
-/// Builds a job for a schedule, workflow, batch or event rule. The owner assigns its id, and no caller waits for it.
+/// Builds a job from the options of `muster job enqueue`, for use in a schedule, workflow, batch or event rule. Rejects
+/// `--id` and `--wait`, because the schedule or other owner assigns the id and no caller waits for the job.
 pub(in crate::commands) fn template(args: EnqueueArgs) -> Result<(RawJob, Enqueue), Failure> {
     if args.id.is_some() || args.wait {
         let message = "--id and --wait apply only to `muster job enqueue`";

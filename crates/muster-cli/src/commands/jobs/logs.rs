@@ -1,4 +1,4 @@
-//! `muster job logs`
+//! `muster job logs`: prints or follows the log lines that a job's handler wrote.
 
 use std::collections::HashMap;
 
@@ -11,21 +11,21 @@ use crate::failure::Failure;
 use crate::output::json::instant;
 use crate::views::jobs::timeline;
 
-/// The number of lines already printed for each attempt, by fencing token.
+/// The number of a job's log lines already printed for each attempt, by the attempt's fencing token.
 #[derive(Default)]
 struct PrintedLines(HashMap<u64, u64>);
 
 /// The log lines of one attempt that have not been printed yet.
 struct NewLines<'a> {
     attempt: &'a AttemptInfo,
-    /// The number of unprinted lines before `lines` that are no longer retained.
+    /// The number of log lines before `lines` that the cluster discarded before they could be printed.
     left_out: u64,
     lines: &'a [LogLine],
 }
 
 impl PrintedLines {
-    /// Returns the unprinted lines of each attempt and marks them as printed. If `number` is given, only attempts with
-    /// that number are included.
+    /// Returns the log lines of each of the job's attempts that have not been printed yet, and marks them as printed.
+    /// If `number` is given, only attempts with that number are included.
     fn take_new<'a>(&mut self, job: &'a JobInfo, number: Option<u32>) -> Vec<NewLines<'a>> {
         let wanted = |attempt: &&AttemptInfo| number.is_none_or(|number| attempt.number == number);
         let mut new_lines = Vec::new();
@@ -93,7 +93,7 @@ pub(crate) async fn run(run: &Run, id: JobId, follow: bool, number: Option<u32>)
     Ok(())
 }
 
-/// Prints new log lines until the job finishes or an attempt after the requested one starts.
+/// Prints a job's new log lines as they arrive, until the job finishes or an attempt later than `number` starts.
 async fn tail(run: &Run, id: JobId, number: Option<u32>, action: &str) -> Result<(), Failure> {
     let mut seen = PrintedLines::default();
     let mut changes = Box::pin(run.client.watch(id));

@@ -1,4 +1,4 @@
-//! `muster job …`
+//! `muster job …`: enqueues, lists, inspects, cancels, redrives and replays jobs.
 
 pub(crate) mod cancel;
 pub(crate) mod enqueue;
@@ -28,7 +28,7 @@ use crate::views::jobs;
 use crate::views::jobs::explain;
 use crate::views::kinds;
 
-/// The maximum number of jobs to request per call.
+/// The maximum number of jobs that `muster job list` requests per call.
 const PAGE_MAX: u32 = 1_000;
 
 /// Subcommands for jobs.
@@ -176,7 +176,7 @@ pub struct Which {
 }
 
 impl Which {
-    /// Returns the ids, and the filter that applies if there are none.
+    /// Returns the job ids from the command line, and the filter that selects the jobs if no id was given.
     fn split(self) -> (Vec<JobId>, ListJobs) {
         let filter = ListJobs {
             queue: self.queue,
@@ -318,7 +318,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     }
 }
 
-/// Returns `bytes` for raw output, or an error if they are still encrypted with `key`.
+/// Returns a job's payload or result for raw output. Fails if `key` is set, which means that the bytes are still
+/// encrypted with that key.
 fn require_plaintext<'a>(bytes: &'a [u8], key: Option<&str>) -> Result<&'a [u8], Failure> {
     key.map_or(Ok(bytes), |key| {
         let message =

@@ -74,7 +74,8 @@ pub(crate) async fn delete(run: &Run, ids: &[JobId]) -> Result<(), Failure> {
     report_changes(run, "delete", "deleted", done)
 }
 
-/// Prints the number of changed jobs and the rejections. The first rejection becomes the command's error.
+/// Prints how many jobs a command changed, and why the cluster rejected any others. The first rejection becomes the
+/// command's error.
 fn report_changes(run: &Run, verb: &str, outcome: &str, done: ChangedJobs) -> Result<(), Failure> {
     let refused = done
         .refused
@@ -115,7 +116,7 @@ pub(crate) async fn watch(run: &Run, filter: JobFilter) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Drains the worker whose session id or name is `given`.
+/// Stops new jobs from being assigned to the worker whose session id or name is `given`. Its running jobs continue.
 pub(crate) async fn drain(run: &Run, given: &str) -> Result<(), Failure> {
     let action = || format!("drain worker {given}");
     let workers = run.client.workers().await;

@@ -1,4 +1,4 @@
-//! `muster job redrive …`
+//! `muster job redrive …`: runs dead, cancelled or expired jobs again as new jobs, selected by id or filter.
 
 use std::fmt::Write as _;
 

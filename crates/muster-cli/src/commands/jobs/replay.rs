@@ -1,4 +1,4 @@
-//! `muster job replay …`
+//! `muster job replay …`: runs finished jobs again as new jobs, even if they succeeded.
 
 use std::io::IsTerminal;
 use std::time::{Duration, SystemTime};
@@ -153,7 +153,7 @@ fn confirm(jobs: u64) -> Result<(), Failure> {
     }
 }
 
-/// Prints the ids of the new jobs, and fails if a job was skipped.
+/// Replays the finished jobs with these ids, and prints the ids of the new jobs. Fails if any job was skipped.
 async fn by_id(run: &Run, ids: &[JobId]) -> Result<(), Failure> {
     let request = ReplayJobsRequest {
         ids: ids.iter().map(ToString::to_string).collect(),

@@ -10,11 +10,12 @@ use crate::failure::Failure;
 use crate::input::global::Format;
 use crate::views::jobs::explain;
 
-/// The effectively unlimited wait that applies without `--timeout`.
+/// How long a command waits for a job to finish if `--timeout` is not given, which is effectively forever.
 const FOREVER: Duration = Duration::from_hours(365 * 24);
-/// The delay before the first explanation. Most jobs have started by then.
+/// How long a command waits for a job before it first explains why the job has not finished. Most jobs have started by
+/// then.
 const FIRST_EXPLAIN_DELAY: Duration = Duration::from_secs(3);
-/// The interval between later checks of why the job is not running.
+/// The interval at which a command that waits for a job checks again why the job is not running.
 const EXPLAIN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Waits for a job to finish, and returns the finished job.

@@ -1,4 +1,4 @@
-//! `muster schedule apply`: schedules and calendars that are defined in a file.
+//! `muster schedule apply`: creates or updates schedules and calendars to match a TOML file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -30,11 +30,11 @@ pub(crate) struct DesiredSchedules {
     schedules: BTreeMap<String, Schedule>,
     /// Each calendar's days, sorted and in the form that the cluster returns.
     calendars: BTreeMap<String, Vec<String>>,
-    /// The calendars that the schedules refer to, and the first schedule that refers to each.
+    /// The calendars whose days the file's schedules skip, each with the name of the first schedule that refers to it.
     excepted: BTreeMap<String, String>,
 }
 
-/// The change to one schedule or calendar.
+/// One row of the output of `muster schedule apply`: how the file changes one schedule or calendar.
 struct Change {
     name: String,
     what: String,
@@ -75,7 +75,7 @@ pub(crate) fn read(source: Source<'_>) -> Result<DesiredSchedules, String> {
     Ok(wanted)
 }
 
-/// The tenant's schedules and calendars before the file is applied.
+/// The tenant's schedules and calendars in the cluster, before `muster schedule apply` changes them.
 struct CurrentSchedules {
     schedules: Vec<ScheduleInfo>,
     calendars: BTreeMap<String, Vec<String>>,
@@ -118,7 +118,8 @@ pub(super) async fn apply(run: &Run, args: &ApplyArgs) -> Result<(), Failure> {
 const UNCHANGED: &str = "unchanged";
 const RETRY_HINT: &str = "it is safe to retry the command";
 
-/// Checks everything that could make the cluster reject a part of the file, so that a rejected file changes nothing.
+/// Checks everything that could make the cluster reject part of a schedule file, so that a rejected file changes
+/// nothing. Returns the tenant's current schedules and calendars.
 async fn check(run: &Run, args: &ApplyArgs, wanted: &DesiredSchedules) -> Result<CurrentSchedules, Failure> {
     let client = &run.client;
     for (name, schedule) in &wanted.schedules {
@@ -172,7 +173,8 @@ async fn check(run: &Run, args: &ApplyArgs, wanted: &DesiredSchedules) -> Result
     Ok(known)
 }
 
-/// Applies the file, or in a dry run only determines the changes. `changes` lists the completed ones even after an error.
+/// Creates, updates and prunes schedules and calendars to match the file, or in a dry run only determines the changes.
+/// `changes` lists the completed changes even after an error.
 async fn make_changes(
     run: &Run,
     args: &ApplyArgs,

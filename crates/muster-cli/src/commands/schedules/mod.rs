@@ -1,4 +1,4 @@
-//! `muster schedule …`
+//! `muster schedule …`: manages cron and interval schedules, and the calendars of dates that they skip.
 
 pub(crate) mod file;
 
@@ -359,7 +359,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Deleting something that does not exist succeeds, so that the command can be repeated, but is not reported as a deletion.
+/// Prints that a schedule or calendar was deleted or, if `missing` is set, that it did not exist. Both count as
+/// success, so that the command can be repeated.
 fn report_deleted(run: &Run, what: &str, name: &str, missing: bool) {
     let outcome = if missing {
         "does not exist; nothing was deleted"
@@ -370,7 +371,7 @@ fn report_deleted(run: &Run, what: &str, name: &str, missing: bool) {
         .text(json!({ "name": name }), &format!("{what} {name} {outcome}"));
 }
 
-/// Warns if a schedule's pattern may not mean what its author intended.
+/// Warns if a schedule's cron expression may not mean what its author intended.
 fn warn(run: &Run, schedule: &ScheduleInfo) {
     let description = schedule.cron.as_deref().and_then(muster_cron::describe);
     for warning in description.into_iter().flat_map(|description| description.warnings) {

@@ -1,4 +1,4 @@
-//! `muster tenant export`
+//! `muster tenant export`: writes a tenant's settings and jobs as JSON Lines.
 
 use std::path::Path;
 
@@ -52,7 +52,7 @@ pub(crate) async fn export(run: &Run, name: &str, file: &Path, payloads: bool) -
             ExportRecord::HistoryQuota => history_quota(&client).await.or_else(none_if_unsupported),
             ExportRecord::Workflow => each(client.workflows(usize::MAX).await, |workflow| json!(workflow)),
             ExportRecord::Batch => batches(&client).await,
-            // These contain payloads, so they are written as they are fetched.
+            // Schedules and jobs contain payloads, so they are written as they are fetched.
             ExportRecord::Schedule => {
                 write_schedules(&client, &mut lines, name, payloads).await?;
                 continue;
@@ -80,7 +80,8 @@ fn each<T>(
     Ok(items?.into_iter().map(to_json).collect())
 }
 
-/// A cluster of release 0.2 has neither these calls nor their data.
+/// Converts an `Unimplemented` error to an empty list of records, because a cluster of release 0.2 has neither the
+/// newer calls nor their data.
 fn none_if_unsupported(error: Error) -> Result<Vec<Value>, Error> {
     match error.reason() {
         Some(reason) if reason.code == Code::Unimplemented => Ok(Vec::new()),
@@ -88,13 +89,15 @@ fn none_if_unsupported(error: Error) -> Result<Vec<Value>, Error> {
     }
 }
 
-/// A rule refers to a webhook by name. Its URL and secret are only in the configuration of the nodes.
+/// Returns the tenant's alert rules as JSON. A rule refers to a webhook only by name; the URL and secret are in the
+/// nodes' configuration and are not exported.
 async fn alert_rules(client: &Client) -> Result<Vec<Value>, Error> {
     let listed = client.list_alerts(proto::ListAlertsRequest::default()).await?;
     Ok(listed.rules.iter().map(alerts::json).collect())
 }
 
-/// Rollouts for all tenants belong to the cluster and are left out.
+/// Returns the tenant's rollouts of worker builds as JSON. Rollouts that cover all tenants belong to the cluster and
+/// are omitted.
 async fn own_rollouts(client: &Client) -> Result<Vec<Value>, Error> {
     let listed = client.list_rollouts(proto::ListRolloutsRequest::default()).await?;
     let own = listed
@@ -138,7 +141,7 @@ async fn write_schedules(client: &Client, lines: &mut LineWriter, name: &str, pa
     Ok(())
 }
 
-/// Returns the number of exported jobs.
+/// Writes each of the tenant's live and finished jobs as a line of the export, and returns the number of jobs written.
 async fn write_jobs(client: &Client, lines: &mut LineWriter, name: &str, payloads: bool) -> Result<u64, Failure> {
     let failed = |error| Failure::new(format!("export tenant {name:?}"), error);
     let mut search = JobSearch::default();

@@ -1,4 +1,4 @@
-//! `muster tenant suspend|resume|purge`
+//! `muster tenant suspend|resume|purge`: stops or resumes a tenant's work, or deletes the tenant with all its data.
 
 use std::io::{BufRead, IsTerminal};
 
@@ -52,7 +52,7 @@ pub(crate) async fn purge(run: &Run, name: &str, yes: bool) -> Result<(), Failur
     Ok(())
 }
 
-/// Asks the user to confirm by typing the tenant's name.
+/// Asks the user to confirm the deletion of a tenant by typing its name.
 fn confirm(action: &str, name: &str) -> Result<(), Failure> {
     let input = std::io::stdin();
     if !input.is_terminal() {

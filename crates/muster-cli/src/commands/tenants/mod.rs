@@ -1,4 +1,4 @@
-//! `muster tenant …`
+//! `muster tenant …`: creates, lists, configures, suspends, exports and purges tenants.
 
 mod export;
 pub(crate) mod lifecycle;

@@ -21,16 +21,18 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::{mpsc, oneshot};
 
-/// The program name with which this binary runs as the guard.
+/// The program name (`argv[0]`) that makes this binary run as the guard process, which kills a worker's commands if the
+/// worker dies.
 const NAME: &str = "muster-worker-guard";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Request = (i32, oneshot::Sender<bool>);
 
-/// The worker's connection to its guard.
+/// A worker's connection to its guard, a child process that kills the running job commands if the worker dies.
 #[derive(Clone)]
 pub(super) struct Guard {
-    /// Each running command has at most two requests queued.
+    /// The requests to the guard process to watch or release a process group. Each running job command has at most two
+    /// queued.
     requests: mpsc::UnboundedSender<Request>,
 }
 
@@ -51,7 +53,8 @@ impl Guard {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
-            // In its own group, it survives SIGKILL to the worker's group, and misses Ctrl-C just as the commands do.
+            // In its own process group, the guard survives SIGKILL to the worker's group, and like the job commands it
+            // does not receive Ctrl-C.
             .process_group(0)
             .spawn()?;
         let (Some(mut stdin), Some(mut stdout)) = (child.stdin.take(), child.stdout.take()) else {
@@ -64,7 +67,7 @@ impl Guard {
         Ok(Self { requests })
     }
 
-    /// Waits until the guard has exited or stopped responding.
+    /// Waits until the guard process has exited or stopped responding.
     pub(super) async fn lost(&self) {
         self.requests.closed().await;
     }
@@ -78,7 +81,9 @@ impl Guard {
         let _ = self.send(group.as_raw_nonzero().get()).await;
     }
 
-    /// Stops watching a group. The response is true if all processes of the service were signalled while it was watched.
+    /// Tells the guard process to stop watching a job command's process group. The response is true if the guard
+    /// received a termination signal while it watched the group, which indicates that a process manager signalled the
+    /// whole service.
     pub(super) fn release(&self, group: Pid) -> oneshot::Receiver<bool> {
         self.send(-group.as_raw_nonzero().get())
     }
@@ -101,7 +106,7 @@ async fn relay(
         _ = child.wait() => None,
     } {
         let Ok(response) = exchange(&mut stdin, &mut stdout, request).await else {
-            // Otherwise it would kill the draining commands once it reads the end of its input.
+            // Kill the guard, because it would otherwise kill the draining commands when its input closes.
             let _ = child.start_kill();
             return;
         };
@@ -114,7 +119,8 @@ async fn exchange(stdin: &mut ChildStdin, stdout: &mut ChildStdout, request: i32
     Ok(tokio::time::timeout(RESPONSE_TIMEOUT, stdout.read_u8()).await?? == 1)
 }
 
-/// Runs the guard of `muster worker run` if this process was started as one, and returns its exit code.
+/// If this process was started as the guard of `muster worker run`, which kills the job commands when the worker dies,
+/// runs the guard and returns its exit code.
 ///
 /// Call it before starting any thread. With a single thread, a signal is always handled before a later request.
 pub fn run_if_worker_guard() -> Option<ExitCode> {
@@ -135,7 +141,8 @@ pub fn run_if_worker_guard() -> Option<ExitCode> {
     })
 }
 
-/// Responds to requests until the worker exits. `groups` records whether each watched group has been signalled.
+/// The guard process's main loop: watches and releases process groups on request until the worker exits. `groups`
+/// records for each watched group whether the guard has received a termination signal since it started watching.
 fn serve(groups: &mut HashMap<i32, bool>) -> io::Result<std::convert::Infallible> {
     let signalled = Arc::new(AtomicBool::new(false));
     for signal in [SIGTERM, SIGINT, SIGHUP] {

@@ -23,7 +23,7 @@ pub(super) async fn supervise() -> io::Result<i32> {
     let worker = Command::new(own_binary()?)
         .arg0(arguments.next().unwrap_or_default())
         .args(arguments)
-        // Otherwise it would receive Ctrl-C twice, and skip the drain period.
+        // Without its own process group, the worker would receive Ctrl-C twice and skip the drain period.
         .process_group(0)
         .spawn()?;
     let worker = Pid::from_child(&worker);

@@ -1,4 +1,4 @@
-//! `muster worker …`
+//! `muster worker …`: lists and drains workers, and runs jobs from the command line.
 
 pub(crate) mod guard;
 mod init;
@@ -26,7 +26,7 @@ use crate::views::events;
 use crate::views::jobs;
 use crate::views::workers;
 
-/// The maximum length of a payload in a table, in characters.
+/// The maximum number of characters of a job's payload that `muster worker fetch` shows in its table.
 const PAYLOAD_CHARS: usize = 200;
 const FETCHED: [&str; 5] = ["ID", "FENCE", "KIND", "ATTEMPT", "PAYLOAD"];
 

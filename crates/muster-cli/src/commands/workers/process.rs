@@ -22,18 +22,20 @@ use super::process_group::ProcessGroup;
 /// The exit code for a permanent failure: `EX_DATAERR` in `sysexits.h`.
 const EXIT_PERMANENT: i32 = 65;
 const RESULT_BYTES_MAX: u64 = 64 << 10;
-/// Longer lines of standard error are split.
+/// The maximum length of a log line read from a job command's standard error. Longer lines are split.
 const LINE_BYTES_MAX: u64 = 4 << 10;
-/// How much of the end of standard error becomes the details of a failure.
+/// How many bytes from the end of a failed job command's standard error are reported as the error's details.
 const TAIL_BYTES_MAX: usize = 8 << 10;
-/// How long to keep reading after the command has exited. Only a process that left the process group can keep the pipes open.
+/// How long to keep reading a job command's output after it has exited. Only a process that left the process group can
+/// keep the pipes open.
 const PIPE_TIMEOUT: Duration = Duration::from_secs(2);
-/// A process manager signals the processes of a service one after another. This is how long to wait for it to reach the others.
+/// How long to wait after a job command exits for a shutdown signal to reach the worker's other processes. A process
+/// manager signals the processes of a service one after another.
 const SIGNAL_SPREAD: Duration = Duration::from_millis(250);
-/// The delay of a job whose command could not be started.
+/// The delay before a job runs again if this machine could not start its command.
 const NOT_RUN_DELAY: Duration = Duration::from_secs(10);
 
-/// The command that runs jobs.
+/// The external command that `muster worker run` starts for each job, and the settings for stopping it.
 pub(super) struct JobCommand {
     pub(super) program: OsString,
     pub(super) arguments: Vec<OsString>,
@@ -52,11 +54,11 @@ enum Exit {
     Interrupted,
 }
 
-/// The output that the command has written so far.
+/// The standard output and the end of the standard error that a job's command has written so far.
 #[derive(Default)]
 struct Output {
     result: Vec<u8>,
-    /// The bytes of standard output that did not fit into `result`.
+    /// The number of bytes of standard output beyond the size limit of a job's result.
     excess: u64,
     stderr_tail: VecDeque<String>,
 }
@@ -148,7 +150,8 @@ impl JobCommand {
             .spawn()
     }
 
-    /// Waits for the command to exit, sending heartbeats and stopping it on request. Kills whatever it leaves running.
+    /// Waits for a job's command to exit, while sending heartbeats for the job. Stops the command if the attempt is
+    /// asked to stop, and kills any processes that it leaves behind.
     async fn wait(&self, child: &mut Child, group: ProcessGroup<'_>, context: &Context) -> io::Result<Exit> {
         let heartbeats = async {
             let Some(timeout) = context.heartbeat_timeout() else {
@@ -172,7 +175,8 @@ impl JobCommand {
         }
     }
 
-    /// Sends SIGTERM, and gives all processes of the group the same time to exit before it kills them.
+    /// Sends SIGTERM to a job command's process group, and kills the processes that have not exited within the grace
+    /// period for `reason`.
     async fn stop(&self, child: &mut Child, group: ProcessGroup<'_>, reason: StopReason) -> io::Result<()> {
         let kill_after = match reason {
             StopReason::Shutdown => self.kill_after_shutdown,
@@ -185,7 +189,8 @@ impl JobCommand {
         child.wait().await.map(drop)
     }
 
-    /// Determines whether a command that the worker did not signal was interrupted by a signal to the whole service.
+    /// Decides whether a job command's exit status is the job's outcome, or whether the command was interrupted by a
+    /// process manager that signalled the whole service.
     async fn classify(&self, status: ExitStatus, group: ProcessGroup<'_>) -> Exit {
         // A shell reports a child that died of a signal as 128 plus the signal.
         let signal = status.signal().or(status.code().map(|code| code - 128));
@@ -204,7 +209,8 @@ impl JobCommand {
     }
 }
 
-/// Reads to the end even if the result is too large, so that the command never blocks on a full pipe.
+/// Reads a job command's standard output into `result` up to the size limit, and counts the remaining bytes in
+/// `excess`. Reading to the end prevents the command from blocking on a full pipe.
 async fn read_result(mut stdout: impl AsyncRead + Unpin, result: &mut Vec<u8>, excess: &mut u64) -> io::Result<()> {
     (&mut stdout).take(RESULT_BYTES_MAX).read_to_end(result).await?;
     *excess = tokio::io::copy(&mut stdout, &mut tokio::io::sink()).await?;

@@ -1,4 +1,4 @@
-//! The process group of a running command.
+//! The process group of a job command that `muster worker run` has started.
 
 use std::io;
 use std::time::Duration;
@@ -10,15 +10,17 @@ use super::guard::Guard;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A command and everything it started. Dropping it kills them, which is how a lost lease or a timeout stops the attempt.
+/// A job's command and all processes that it started. Dropping it kills them, which is how a lost lease or a timeout
+/// stops the attempt.
 pub(super) struct ProcessGroup<'a> {
     id: Pid,
-    /// `None` once the group has been killed and released.
+    /// The connection to the guard process, which kills this group if the worker dies. `None` once the group has been
+    /// killed and is no longer watched.
     guard: Option<&'a Guard>,
 }
 
 impl<'a> ProcessGroup<'a> {
-    /// Registers the group that `child` leads with the guard.
+    /// Registers the process group that `child` leads with the guard process, which kills the group if the worker dies.
     pub(super) async fn watch(child: &Child, guard: &'a Guard) -> io::Result<Self> {
         let id = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         let id = id.ok_or_else(|| io::Error::other("it has no process ID"))?;

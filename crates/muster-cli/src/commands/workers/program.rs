@@ -5,10 +5,11 @@ use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// Linux reads this much of a `#!` line.
+/// The maximum number of bytes of a script's `#!` line that Linux reads.
 const SHEBANG_BYTES_MAX: u64 = 256;
 
-/// Returns the reason why the program cannot run, if there is an evident one.
+/// Checks that a worker's job command is executable and, if it is a script, that its interpreter can start. Returns the
+/// reason if not.
 pub(super) fn check(program: &Path) -> Result<(), String> {
     let name = program.display().to_string();
     let path = find(program).ok_or_else(|| format!("the command {name:?} was not found or is not executable"))?;

@@ -21,9 +21,10 @@ use crate::input::parse;
 
 const ACTION: &str = "run the worker";
 const KILL_AFTER_CANCEL: Duration = Duration::from_secs(5);
-/// With the default drain period, the worker then exits within the 30 seconds that Kubernetes allows.
+/// The default time between SIGTERM and SIGKILL for job commands when the worker shuts down. With the default drain
+/// period, the worker then exits within the 30 seconds that Kubernetes allows.
 const KILL_AFTER_SHUTDOWN: Duration = Duration::from_secs(2);
-/// The time for a killed command to exit.
+/// The time allowed for a job command to exit after SIGKILL.
 const KILL_TIME: Duration = Duration::from_millis(500);
 
 /// The arguments of `muster worker run`.
@@ -115,7 +116,7 @@ pub(super) async fn run(run: &Run, args: RunArgs) -> Result<(), Failure> {
 }
 
 async fn shutdown(command: Arc<JobCommand>) {
-    // As a task, it keeps counting signals if the shutdown has another cause.
+    // Run the signal listener as a task, so that it keeps counting signals if the shutdown has another cause.
     let terminate = tokio::spawn(shutdown_signal());
     tokio::select! {
         _ = terminate => {}

@@ -9,7 +9,7 @@ use muster_client::{ClusterStatus, JobsMemory, JoinTokenInfo, MemberLevel, Membe
 
 use crate::output::human;
 
-/// The smallest clock offset that is reported, in milliseconds.
+/// The smallest offset of a node's or the cluster's clock that `muster cluster status` reports, in milliseconds.
 const CLOCK_OFFSET_MIN_MS: u64 = 1_000;
 
 pub(crate) const TOKENS: [&str; 4] = ["NODE", "EXPIRES", "ROLE", "REPLACES"];
@@ -180,7 +180,8 @@ fn disk(status: &ClusterStatus) -> String {
     )
 }
 
-/// Describes the offsets of the nodes' clocks and of the cluster's time.
+/// Lists the nodes whose clocks are at least a second ahead or behind, and likewise the cluster's own clock, or states
+/// that all clocks agree.
 fn clocks(status: &ClusterStatus) -> String {
     let off = |what: String, ahead: Option<i64>| {
         let ahead = ahead.filter(|ahead| ahead.unsigned_abs() >= CLOCK_OFFSET_MIN_MS)?;

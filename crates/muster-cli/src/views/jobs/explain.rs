@@ -19,7 +19,7 @@ use crate::views::jobs;
 use crate::views::limits;
 use crate::views::routing;
 
-/// Formats the explanation as a detail page, with one field per line.
+/// Formats the explanation of why a job is not running, with one field per line.
 pub(crate) fn page(explained: &JobExplanation, problem: Option<&RoutingProblem>, now: SystemTime) -> String {
     let job = &explained.job;
     let mut page = String::new();
@@ -137,7 +137,7 @@ fn no_reason(explained: &JobExplanation, now: SystemTime) -> String {
     )
 }
 
-/// Describes a wait reason, including how to resolve it.
+/// Describes one reason why a job is waiting, such as a pause or a limit, including how to resolve it.
 fn line(reason: &WaitReason, explained: &JobExplanation, now: SystemTime) -> String {
     let job = &explained.job;
     match reason {
@@ -219,7 +219,7 @@ fn ordering(wait: &OrderingWait, job: &JobInfo) -> String {
     )
 }
 
-/// Returns the first requirement that no connected worker meets.
+/// Returns the first of a job's requirements that no connected worker meets, such as `queue`, `kind` or `labels`.
 pub(crate) fn unmet_requirement(workers: &WorkerMatch) -> &'static str {
     let found = [
         (workers.open, "connection"),
@@ -233,7 +233,7 @@ pub(crate) fn unmet_requirement(workers: &WorkerMatch) -> &'static str {
     lacking.map_or("slots", |(_, what)| *what)
 }
 
-/// Describes the worker that the job is waiting for, in terms of the first unmet requirement.
+/// Describes why no connected worker accepts a job, in terms of the job's first unmet requirement.
 fn missing_worker(job: &JobInfo, workers: WorkerMatch) -> String {
     if workers.open == 0 {
         return "a worker: no workers are connected".to_owned();

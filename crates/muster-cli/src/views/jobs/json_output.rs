@@ -90,7 +90,8 @@ pub(crate) fn json(job: &JobInfo, with_payload: bool) -> Json {
     }
 }
 
-/// Like [`json`], with the properties that only `job get` requests.
+/// Formats a job as JSON like [`json`], and adds the details that only `job get` requests, such as who enqueued it and
+/// its checkpoint.
 pub(crate) fn details_json(details: &JobDetails) -> Json {
     let value = json(&details.job, true)
         .with("enqueued_by", json!(details.enqueued_by))
@@ -103,7 +104,7 @@ pub(crate) fn details_json(details: &JobDetails) -> Json {
     value.with("backoff", json!({ "policy": "list", "delays_ms": delays }))
 }
 
-/// Formats the job that is enqueued if its owner is cancelled.
+/// Formats as JSON the follow-up job that is enqueued if a job is cancelled.
 fn next_job(next: &NextJob) -> Json {
     let fields = json!({
         "queue": next.queue,

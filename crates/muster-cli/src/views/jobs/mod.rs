@@ -1,4 +1,4 @@
-//! Formats jobs as list rows, detail pages and change lines.
+//! Formats jobs as table rows, as detail pages, and as the lines that `job watch` prints for each change.
 
 pub(crate) mod explain;
 mod json_output;
@@ -17,7 +17,7 @@ use crate::output::json::rfc3339;
 use crate::output::table::{ERROR_CHARS, fact, pairs};
 use crate::views::events;
 
-/// The explanation that is shown when a job's payload and result are withheld.
+/// The message that is shown in place of a job's payload and result if the cluster did not return them to this caller.
 pub(crate) const WITHHELD: &str = "withheld: your role cannot read payloads, or this node has no leader";
 
 /// The maximum number of bytes of a payload or result on a detail page. `job get --payload` prints all of it.
@@ -69,7 +69,8 @@ pub(crate) fn page(job: &JobInfo, now: SystemTime) -> String {
     page_with(job, None, now)
 }
 
-/// Like [`page`], with the properties that only `job get` requests.
+/// Formats a job's detail page like [`page`], and adds the details that only `job get` requests, such as who enqueued
+/// it and its checkpoint.
 pub(crate) fn details_page(details: &JobDetails, now: SystemTime) -> String {
     page_with(&details.job, Some(details), now)
 }
@@ -227,7 +228,7 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
     page
 }
 
-/// Formats an on-cancel job, such as `refund in queue mail: {"order":17}`.
+/// Formats the follow-up job that is enqueued if a job is cancelled, such as `refund in queue mail: {"order":17}`.
 fn next_job(next: &NextJob) -> String {
     let mut text = format!("{} in queue {}", next.kind, next.queue);
     if let Some(delay) = next.delay {
@@ -275,7 +276,8 @@ pub(crate) fn last_attempt(job: &JobInfo) -> Option<String> {
     }
 }
 
-/// Describes the schedule and the tick that created the job.
+/// Describes the schedule that created the job and the time for which it was scheduled. Returns `None` if no schedule
+/// created it.
 fn scheduled(job: &JobInfo) -> Option<String> {
     let instant = job.scheduled_for.and_then(rfc3339).unwrap_or_default();
     job.schedule
@@ -348,7 +350,7 @@ pub(crate) fn change(job: &JobInfo, now: SystemTime) -> String {
     line
 }
 
-/// Formats a change together with the job's id, queue and kind, for watching several jobs.
+/// Formats a change to a job as one line that includes the job's id, queue and kind, for watching several jobs.
 pub(crate) fn change_with_id(job: &JobInfo, now: SystemTime) -> String {
     let line = change(job, now);
     let (time, rest) = line.split_once("  ").unwrap_or(("", &line));

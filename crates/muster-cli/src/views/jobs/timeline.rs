@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::output::human;
 use crate::output::json::{instant, rfc3339};
 
-/// The maximum length of an error message in a line, in characters.
+/// The maximum length of an attempt's error message in a job's timeline, in characters.
 const ERROR_CHARS: usize = 200;
 /// The number of log lines per attempt on a job's detail page. `muster job logs` shows all of them.
 const LOG_LINES: usize = 5;
@@ -123,7 +123,7 @@ fn end(job: &JobInfo) -> String {
     end
 }
 
-/// Formats the number of omitted log lines.
+/// Formats a placeholder for log lines that are not shown, such as `(3 lines omitted)`.
 pub(crate) fn omitted_lines(lines: u64) -> String {
     let plural = if lines == 1 { "" } else { "s" };
     format!("({} line{plural} omitted)", human::count(lines))

@@ -59,7 +59,7 @@ impl Members {
         self.dial_with(address, PING_INTERVAL, self.link(address)).await
     }
 
-    /// Connects with the given ping interval and stall detector.
+    /// Opens a connection to a node with the given keep-alive ping interval, using `link` to detect stalls.
     pub(super) async fn dial_with(
         &self,
         address: &str,
@@ -95,8 +95,8 @@ impl Members {
         node.map_or_else(|| Arc::new(Link::new(STALL_TIMEOUT)), |node| Arc::clone(&node.link))
     }
 
-    /// Converts a failed status request into a reason. `rejection` is given if this was the first request on the
-    /// connection, in which case the node may have rejected the connection itself.
+    /// Converts the failure of a status request to a node into error details for the caller. `rejection` is given if
+    /// this was the first request on the connection, in which case the node may have rejected the connection itself.
     pub(super) fn status_failure(&self, address: &str, status: &Status, rejection: Option<&Rejection>) -> Reason {
         if let Some(why) = rejection.and_then(Rejection::text) {
             let message = format!("{address} refused the connection: {why}");

@@ -15,7 +15,8 @@ use crate::error::{Reason, is_from_cluster};
 
 use super::{LEADER_CHECK_INTERVAL, Members, NODES_MAX, Node, Reach};
 
-/// How often an active client refreshes the membership, because its seed nodes may eventually be removed.
+/// How often an active client refreshes its list of cluster members, because the nodes at its configured addresses may
+/// eventually be removed.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
 
 impl Members {
@@ -61,7 +62,7 @@ impl Members {
         }
     }
 
-    /// Fetches the membership and the leader from a node.
+    /// Fetches the cluster's membership and leader from the node at `address`, connecting to it if necessary.
     pub(crate) async fn refresh(&self, address: &str) -> Result<v1::GetStatusResponse, Reason> {
         // Boxed, because this future is large and rarely needed, and would otherwise enlarge the future of every call.
         Box::pin(async {
@@ -78,7 +79,7 @@ impl Members {
         .await
     }
 
-    /// Fetches the membership and the leader over `channel`.
+    /// Fetches the cluster's membership and leader from the node at `address`, over an existing `channel`.
     pub(crate) async fn query(&self, address: &str, channel: Channel) -> Result<v1::GetStatusResponse, Status> {
         let status = match self.get_status(channel).await {
             Ok(status) => status,
@@ -103,7 +104,8 @@ impl Members {
         Ok(response.into_inner())
     }
 
-    /// Opens a connection that calls do not share, and learns the members from the node's status.
+    /// Opens a dedicated connection to a node, outside the shared pool, and learns the cluster's members from that
+    /// node's status.
     #[cfg(feature = "tls")]
     pub(crate) async fn connect_unpooled(&self, address: &str) -> Result<(Channel, v1::GetStatusResponse), Reason> {
         // Calls on this connection have no attempt timeout, so a frozen node must be detected sooner than usual.
@@ -134,7 +136,8 @@ impl Members {
         address::parse_reported(from, &leader.api_address).ok()
     }
 
-    /// Returns true if the known leader is a node other than `address` and is not being avoided.
+    /// Returns true if the known leader is a node other than `address`, and the client is not avoiding that leader
+    /// after a failure.
     pub(super) fn has_other_leader(&self, address: &str) -> bool {
         let now = Instant::now();
         let state = self.state.lock();
@@ -201,7 +204,8 @@ impl Members {
         }
     }
 
-    /// Periodically refreshes the membership and probes suspect addresses, in the background.
+    /// If a refresh is due, fetches the membership in the background and probes the discovered addresses that look
+    /// unreachable.
     pub(crate) fn refresh_if_due(self: &Arc<Self>) {
         let suspects: Vec<String> = {
             let mut state = self.state.lock();

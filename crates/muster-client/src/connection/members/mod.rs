@@ -22,17 +22,19 @@ use crate::error::Reason;
 
 /// Interval between keep-alive pings on an idle connection.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
-/// Maximum number of nodes that the client tracks. Seeds take precedence.
+/// Maximum number of nodes that the client tracks. Configured (seed) addresses take precedence over discovered ones.
 const NODES_MAX: usize = 64;
 /// Initial and maximum time for which a failed node is avoided. The time doubles with each consecutive failure.
 const PENALTY: Duration = Duration::from_millis(50);
 const PENALTY_MAX: Duration = Duration::from_secs(5);
-/// Maximum wait before trying a node when all nodes are being avoided, regardless of their penalties.
+/// Maximum wait before the client tries a node again when it is avoiding all nodes after failures, however long their
+/// backoff delays are.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 /// How long to wait for a response before checking with other nodes whether the leader has changed. This is also the
 /// interval between such checks.
 pub(crate) const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// An address that looks unreachable is tried only after all others have failed this many times in a row.
+/// A discovered address that looks unreachable is tried only after all other addresses have failed this many times in a
+/// row.
 const FAILURES_BEFORE_LAST_RESORT: u32 = 3;
 /// Timeouts for the individual steps of a call.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +61,7 @@ pub(crate) struct Members {
     timing: Timing,
     connector: Connector,
     key: Option<Key>,
-    /// Whether to use addresses that the cluster reports, in addition to the seeds.
+    /// Whether to use the addresses that the cluster reports, in addition to the configured (seed) addresses.
     discovery: bool,
     state: Mutex<State>,
 }
@@ -71,7 +73,8 @@ struct State {
     /// Log index of the newest membership that any node has reported.
     membership: u64,
     learned_at: Option<Instant>,
-    /// When a node was last queried because another node was unresponsive, and the number of such queries.
+    /// When the client last asked a node for the current leader because another node was unresponsive, and the number
+    /// of such queries.
     leader_checked_at: Option<Instant>,
     leader_checks: usize,
     outage: Outage,
@@ -85,7 +88,8 @@ struct Node {
     reach: Reach,
     /// The address is served by something that is not a Muster node, or its TLS handshake fails.
     foreign: bool,
-    /// One channel per runtime, because a connection stops working when the runtime that created it shuts down.
+    /// The cached gRPC channels to the node, one per Tokio runtime, because a connection stops working when the runtime
+    /// that created it shuts down.
     channels: Vec<(Option<RuntimeId>, Channel)>,
     /// Measurements of the network link to the node, shared by all connections to it.
     link: Arc<Link>,
@@ -97,17 +101,17 @@ struct Node {
 /// or a NAT they may be unreachable, and a certificate may not cover them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reach {
-    /// The address is a seed, or has responded at least once.
+    /// The address was configured by the application, or has responded at least once.
     Trusted,
-    /// The address was learned and has not been tried yet.
+    /// The address was reported by the cluster, and the client has not tried it yet.
     Untried,
-    /// The address was learned, has never responded, and a connection to it or to another such address failed. Calls avoid it
-    /// until a background probe succeeds.
+    /// The address was reported by the cluster and has never responded, and a connection to it or to another such
+    /// address failed. Calls avoid it until a background probe succeeds.
     Suspect,
 }
 
 impl Node {
-    /// Whether the address belongs to a current member and is worth trying.
+    /// Whether the address belongs to a current cluster member and does not look unreachable.
     fn is_member(&self) -> bool {
         !self.retired && self.reach != Reach::Suspect
     }
@@ -132,14 +136,15 @@ impl Node {
 }
 
 impl State {
-    /// Whether calls may use the node at all.
+    /// Whether calls may be sent to the node. An address that looks unreachable qualifies only after all other
+    /// addresses have failed repeatedly.
     fn is_candidate(&self, node: &Node) -> bool {
         let exhausted = |other: &Node| other.reach == Reach::Suspect || other.failures >= FAILURES_BEFORE_LAST_RESORT;
         node.reach != Reach::Suspect || self.nodes.iter().all(exhausted)
     }
 
-    /// Learned addresses usually fail for a common reason, so one failure makes all untried ones suspect. A call then waits for
-    /// at most one connect timeout.
+    /// If `failed` is a discovered address that had not been tried before, marks all such addresses as probably
+    /// unreachable. They usually fail for a common reason, and a call then waits for at most one connect timeout.
     fn suspect_untried(&mut self, failed: &str) {
         let is_untried = |node: &Node| node.reach == Reach::Untried;
         if !self.nodes.iter().any(|node| node.address == failed && is_untried(node)) {
@@ -153,7 +158,8 @@ impl State {
         self.learned_at = None;
     }
 
-    /// Avoids the node for its penalty or for `at_least`, whichever is longer, and stops treating it as the leader.
+    /// Avoids a failed node for its backoff delay or for `at_least`, whichever is longer, and stops treating it as the
+    /// leader.
     fn penalise(&mut self, address: &str, at_least: Duration) {
         if self.leader.as_deref() == Some(address) {
             self.leader = None;
@@ -212,7 +218,8 @@ impl Members {
         ))
     }
 
-    /// Enables or disables discovery. Without discovery, the client connects only to its seeds.
+    /// Sets whether the client uses the node addresses that the cluster reports. If not, it connects only to its
+    /// configured addresses.
     pub(crate) fn with_discovery(self, discovery: bool) -> Self {
         Self { discovery, ..self }
     }
@@ -226,7 +233,8 @@ impl Members {
         self.timing
     }
 
-    /// Picks the leader if it is known and is not being avoided, and otherwise the next node in rotation.
+    /// Picks the node for the next call: the leader, if it is known and is not being avoided after a failure, and
+    /// otherwise the next node in rotation.
     pub(crate) fn pick(&self) -> Pick {
         self.pick_as(Prefer::Leader)
     }
@@ -353,7 +361,7 @@ impl Members {
         }
     }
 
-    /// Makes calls prefer other nodes for at least `time`, without recording a failure.
+    /// Makes calls prefer nodes other than `address` for at least `time`, without recording a failure.
     pub(crate) fn avoid(&self, address: &str, time: Duration) {
         self.state.lock().penalise(address, time);
     }
@@ -361,8 +369,8 @@ impl Members {
     /// Records that the node at `from` reported `leader` as the leader. Returns true if the client should now switch to
     /// a node other than `from`.
     ///
-    /// The hint is ignored while `leader` is being avoided, because other nodes may still report a partitioned leader
-    /// as theirs.
+    /// The hint is ignored while the client is avoiding `leader` after a failure, because other nodes may still report
+    /// a partitioned leader as theirs.
     pub(crate) fn hint(&self, from: &str, leader: &str) -> bool {
         let Ok(leader) = address::parse_reported(from, leader) else {
             return false;
@@ -383,7 +391,7 @@ impl Members {
         moved
     }
 
-    /// Returns the known addresses in the order in which they were added.
+    /// Returns the addresses of all known nodes, in the order in which they were added.
     pub(crate) fn addresses(&self) -> Vec<String> {
         self.state
             .lock()

@@ -11,7 +11,8 @@ use crate::worker::context::{Context, StopReason};
 use crate::worker::failure::JobError;
 
 impl Pool {
-    /// Returns true while the worker withholds credits and hands back the jobs that arrive.
+    /// Returns true while the worker offers no free slots and hands back the jobs that arrive, because its handlers'
+    /// runtime is blocked or a job must run alone.
     pub(super) fn is_paused(&self) -> bool {
         self.blocked || !self.isolated.is_empty()
     }
@@ -77,7 +78,8 @@ impl Pool {
         self.busy += slots;
     }
 
-    /// Removes a job that is waiting for a slot or for the confirmation of its start, and frees its slots.
+    /// Removes a job that is waiting for a slot, or for the cluster to confirm that it may start, and frees its slots.
+    /// Returns `None` if its handler has started.
     pub(super) fn withdraw(&mut self, fence: u64) -> Option<Context> {
         if let Some(running) = self.running.get(&fence) {
             return running.context.is_suspect().then(|| self.abort_unstarted(fence))?;
@@ -91,7 +93,8 @@ impl Pool {
         Some(waiting.context)
     }
 
-    /// Removes the matching attempts that have a task, but whose handlers have not started.
+    /// Aborts and removes the matching attempts whose task has been spawned but whose handler has not started. Returns
+    /// the contexts of the attempts that still need a report.
     pub(super) fn withdraw_launched(&mut self, matches: impl Fn(&Running) -> bool) -> Vec<Context> {
         let matching = self.running.iter().filter(|(_, running)| matches(running));
         let fences: Vec<u64> = matching.map(|(fence, _)| *fence).collect();
@@ -110,13 +113,13 @@ impl Pool {
         (!running.is_abandoned()).then_some(running.context)
     }
 
-    /// Returns true if the job is waiting for a group to form.
+    /// Returns true if the job's handler processes jobs in groups, and the job is still waiting for its group to fill.
     pub(super) fn awaits_group(&self, context: &Context) -> bool {
         let handler = find_handler(&self.handlers, context);
         handler.is_some_and(|handler| handler.group.is_some()) && !context.is_in_call()
     }
 
-    /// Hands back all jobs that have not started.
+    /// Hands back to the cluster all leased jobs whose handlers have not started.
     pub(in crate::worker) fn return_waiting(&mut self) {
         for context in self.withdraw_launched(|running| running.context.is_suspect()) {
             self.report(&context, Outcome::Preempted(v1::Preempted {}));
@@ -129,7 +132,7 @@ impl Pool {
         self.hand_back_waiting(&[]);
     }
 
-    /// Hands back the jobs that are waiting for a slot, except those with the given fences.
+    /// Hands back to the cluster the jobs that are waiting for a slot, except those with the given fencing tokens.
     fn hand_back_waiting(&mut self, except: &[u64]) {
         for waiting in std::mem::take(&mut self.waiting) {
             if except.contains(&waiting.context.fence()) {

@@ -25,10 +25,10 @@ use crate::client::Client;
 use crate::encryption::codec::Codec;
 use crate::jobs::id::JobId;
 
-/// Maximum number of reports in one frame.
+/// Maximum number of attempt outcomes that the worker reports in one message.
 const REPORTS_MAX: usize = 10_000;
-/// Maximum total size of the reports in one frame. A node accepts frames of up to 20 MiB. A larger frame would close
-/// the session, and would be resent on the next one.
+/// Maximum total size of the attempt outcomes that the worker reports in one message. A node accepts messages of up to
+/// 20 MiB. A larger message would close the session, and would be resent on the next one.
 const REPORT_BYTES_MAX: usize = 8 << 20;
 
 /// A leased job that is waiting for a free slot, or for an earlier attempt of the same job to stop.
@@ -42,18 +42,20 @@ struct Waiting {
 struct Running {
     context: Context,
     task: AbortHandle,
-    /// The handler runs on its own thread, and cannot be interrupted.
+    /// True if the attempt's handler runs on a blocking thread, and therefore cannot be interrupted.
     blocking: bool,
-    /// The number of the session that leased the job.
+    /// The serial number of the worker session through which the job was leased.
     session: u64,
     /// Number of slots that the attempt occupies.
     slots: u32,
-    /// The time since which the handler's result is ignored, because the lease is lost or was already reported.
+    /// The time since which the handler's result is ignored, because the attempt's lease is lost or its outcome was
+    /// already reported.
     abandoned_at: Option<Instant>,
 }
 
 impl Running {
-    /// Stops the handler as far as possible. It keeps its slots until it has actually stopped.
+    /// Asks the handler to stop, aborts it unless it is a blocking handler, and ignores its result from now on. The
+    /// attempt keeps its slots until the handler has actually stopped.
     fn abandon(&mut self, reason: StopReason) {
         self.abandoned_at.get_or_insert_with(Instant::now);
         self.context.stop(reason);
@@ -67,7 +69,7 @@ impl Running {
     }
 }
 
-/// A lease whose outcome the cluster has not acknowledged yet.
+/// An attempt that is leased to this worker and whose outcome the cluster has not acknowledged yet.
 struct Lease {
     session: u64,
     context: Context,
@@ -79,39 +81,40 @@ pub(super) struct Pool {
     codec: Codec,
     client: Client,
     counters: Arc<Counters>,
-    /// Running attempts, by fence.
+    /// The worker's running attempts, by fencing token.
     running: BTreeMap<u64, Running>,
-    /// The fence of each job's running attempt. A job has at most one.
+    /// The fencing token of each job's running attempt on this worker. A job has at most one.
     jobs: HashMap<JobId, u64>,
     /// Number of slots that running attempts occupy, and the total number of slots.
     busy: u32,
     slots: u32,
-    /// Jobs that have not started, oldest first.
+    /// Jobs that are leased to this worker but have not started, oldest first.
     waiting: VecDeque<Waiting>,
-    /// The fences of suspects that must run alone, from their arrival until their reports are acknowledged.
+    /// The fencing tokens of the jobs that must run alone because they are suspected of crashing workers, from their
+    /// arrival until their reports are acknowledged.
     isolated: Vec<u64>,
     /// True while the handlers' runtime is unresponsive.
     blocked: bool,
     launcher: Arc<Launcher>,
-    /// Reports and credits that have not been sent yet.
+    /// The attempt outcomes and the number of freed slots (credits) that have not been sent to the node yet.
     reports: Vec<v1::AttemptReport>,
     credits: u32,
-    /// Reports that were sent but not yet acknowledged, by fence.
+    /// Attempt outcomes that were sent to the node but not yet acknowledged, by fencing token.
     unacknowledged: BTreeMap<u64, v1::AttemptReport>,
-    /// The worker's leases, by fence.
+    /// The attempts that are leased to this worker and have no acknowledged outcome yet, by fencing token.
     leases: HashMap<u64, Lease>,
     session: u64,
-    /// Closed sessions, each with the latest time until which its leases remain valid.
+    /// The worker's closed sessions by serial number, each with the latest time until which its leases remain valid.
     closed_sessions: BTreeMap<u64, Instant>,
     /// Maximum number of slots that running and waiting jobs may hold: the concurrency plus the prefetch.
     capacity: u32,
-    /// Unsent notes from running handlers.
+    /// The unsent heartbeats, progress reports and checkpoints of running handlers.
     notes: Arc<Notes>,
 }
 
-/// Returns an upper bound on the encoded size of a report.
+/// Returns an upper bound on the encoded size of the report of an attempt's outcome.
 fn report_bytes(report: &v1::AttemptReport) -> usize {
-    /// Allowance for IDs, and for the class and message of an error.
+    /// The bytes that are allowed in each attempt report for IDs, and for the class and message of an error.
     const REPORT_OVERHEAD: usize = 5 << 10;
     match &report.outcome {
         Some(Outcome::Succeeded(succeeded)) => {
@@ -127,7 +130,7 @@ fn report_bytes(report: &v1::AttemptReport) -> usize {
 }
 
 impl Pool {
-    /// Creates a pool whose handlers run on `runtime`.
+    /// Creates the pool that tracks the worker's attempts, and runs their handlers on `runtime`.
     pub(super) fn new(worker: &Worker, runtime: Handle) -> Self {
         Self {
             handlers: Arc::clone(&worker.handlers),
@@ -154,17 +157,18 @@ impl Pool {
         }
     }
 
-    /// Returns true if no job is waiting and every running attempt has been abandoned.
+    /// Returns true if no job is waiting to start, and any handlers that are still running have lost their leases or
+    /// already had their outcomes reported.
     pub(super) fn is_idle(&self) -> bool {
         self.waiting.is_empty() && self.running.values().all(Running::is_abandoned)
     }
 
-    /// Returns true if the cluster has not yet acknowledged the outcome of some lease.
+    /// Returns true if the worker holds a lease on any attempt whose outcome the cluster has not yet acknowledged.
     pub(super) fn has_leases(&self) -> bool {
         !self.leases.is_empty()
     }
 
-    /// Returns true if all reports have been sent and acknowledged.
+    /// Returns true if the cluster has acknowledged the outcomes of all finished attempts.
     pub(super) fn is_settled(&self) -> bool {
         self.reports.is_empty() && self.unacknowledged.is_empty()
     }
@@ -175,12 +179,12 @@ impl Pool {
             || self.notes.due_at().is_some_and(|at| at <= Instant::now())
     }
 
-    /// Returns the time at which pending notes must be sent.
+    /// Returns the time at which the running attempts' pending heartbeats and other updates must be sent.
     pub(super) fn notes_due_at(&self) -> Option<Instant> {
         self.notes.due_at()
     }
 
-    /// Returns the buffer for the notes of running handlers.
+    /// Returns the buffer for the heartbeats, progress reports and checkpoints of running handlers.
     pub(super) fn notes(&self) -> Arc<Notes> {
         Arc::clone(&self.notes)
     }
@@ -194,18 +198,19 @@ impl Pool {
         self.closed_sessions.values().min().copied()
     }
 
-    /// Returns the number of the most recently opened session.
+    /// Returns the serial number of the worker's most recently opened session.
     pub(super) fn session(&self) -> u64 {
         self.session
     }
 
-    /// Returns true if a lease from this session or an earlier one still awaits an acknowledged outcome.
+    /// Returns true if an attempt that was leased through the session with this serial number, or an earlier one, has
+    /// no acknowledged outcome yet.
     pub(super) fn has_leases_up_to(&self, session: u64) -> bool {
         self.leases.values().any(|lease| lease.session <= session)
     }
 
-    /// Starts a new session: offers all free capacity as credits, and queues unacknowledged reports and notes for
-    /// resending.
+    /// Prepares for a new worker session: offers all free slots to the node, and queues unacknowledged outcomes,
+    /// checkpoints and log lines for resending.
     pub(super) fn session_opened(&mut self) {
         self.session += 1;
         let waiting: u32 = self.waiting.iter().map(|waiting| waiting.slots).sum();
@@ -224,7 +229,8 @@ impl Pool {
         }
     }
 
-    /// Builds the next frame from the pending reports, notes and credits.
+    /// Builds the worker's next message to the node from the pending attempt outcomes, heartbeats and other updates,
+    /// and freed slots.
     pub(super) fn take_frame(&mut self) -> v1::WorkerFrame {
         let mut bytes = 0;
         let fits = self.reports.iter().take(REPORTS_MAX).take_while(|report| {
@@ -390,7 +396,8 @@ impl Pool {
         Some(running)
     }
 
-    /// Turns finished attempts into reports.
+    /// Collects the attempts whose handlers have finished, queues their outcomes for reporting, and starts waiting jobs
+    /// in the freed slots.
     pub(super) fn take_finished(&mut self) {
         for finished in self.launcher.take_finished() {
             let Some(running) = self
@@ -437,7 +444,7 @@ impl Pool {
         });
     }
 
-    /// Withdraws or abandons an attempt whose lease is lost. No report is sent for it.
+    /// Removes or stops the attempt with this fencing token, because its lease is lost. No outcome is reported for it.
     fn lease_lost(&mut self, fence: u64) {
         if self.withdraw(fence).is_some() {
             self.leases.remove(&fence);
@@ -481,7 +488,7 @@ impl Pool {
         }
     }
 
-    /// Hands back all waiting and running jobs.
+    /// Hands all waiting and running jobs back to the cluster, and stops their handlers.
     pub(super) fn preempt_all(&mut self) {
         self.return_waiting();
         for context in self.abandon_all(StopReason::Shutdown) {
@@ -489,7 +496,8 @@ impl Pool {
         }
     }
 
-    /// Abandons the running attempts, and returns those that still need a report.
+    /// Stops all running handlers and ignores their results from now on. Returns the contexts of the attempts whose
+    /// outcome must still be reported.
     fn abandon_all(&mut self, reason: StopReason) -> Vec<Context> {
         let active = self.running.values_mut().filter(|running| !running.is_abandoned());
         let abandoned = active.map(|running| {

@@ -9,8 +9,8 @@ use super::{Pool, Running};
 use crate::worker::context::StopReason;
 use crate::worker::failure::JobError;
 
-/// How long before an attempt's timeout a blocked runtime is reported. It covers the interval between two checks and the
-/// delivery of the report.
+/// How long before an attempt's timeout the worker reports it as crashed if the handlers' runtime is blocked. The
+/// margin covers the interval between two checks and the delivery of the report.
 const REPORT_MARGIN: Duration = Duration::from_millis(750);
 
 impl Pool {
@@ -37,7 +37,8 @@ impl Pool {
         }
     }
 
-    /// Reports the running attempts as crashed. The worker cannot tell which of them blocks the runtime.
+    /// Reports the running attempts as crashed because the handlers' runtime is blocked. The worker cannot tell which
+    /// of them blocks it.
     pub(in crate::worker) fn report_blocked(&mut self) {
         for context in self.abandon_all(StopReason::LeaseLost) {
             let error = if self.awaits_group(&context) {
@@ -65,7 +66,8 @@ impl Pool {
         ))
     }
 
-    /// Returns true if overdue handlers hold at least half of the slots, or keep the worker from taking jobs.
+    /// Returns true if handlers that have outlived their leases by `grace` hold at least half of the slots, or keep the
+    /// worker from taking jobs.
     pub(in crate::worker) fn is_stuck(&self, grace: Duration) -> bool {
         let held: u32 = self.overdue(grace).map(|running| running.slots).sum();
         held > 0 && (self.is_paused() || 2 * held >= self.slots)

@@ -18,7 +18,8 @@ impl Job for Block {
     type Output = ();
 }
 
-/// Creates a pool with two handlers: `stuck` never completes, and `block` blocks its thread until the test releases it.
+/// Creates a worker's pool of attempts with two handlers: `stuck` never completes, and `block` blocks its thread until
+/// the test releases it.
 fn pool() -> (Pool, Receiver<u64>, Sender<()>) {
     let (started_tx, started) = channel();
     let (go, gate) = channel::<()>();
