@@ -1,8 +1,9 @@
-//! Checks that limits are exact across leader failures:
-//! `cargo run --release -p muster-tests --example limit_kills -- --kills 200`.
+//! Checks that rate and concurrency limits are exact across leader failures: `cargo run --release -p muster-tests
+//! --example limit_kills -- --kills 200`.
 //!
-//! Two tenants saturate every limit on three nodes and three workers while the leader is killed repeatedly. Every
-//! window of the recorded log is then checked in replicated time. The exit status is 1 if a limit was exceeded.
+//! Two tenants saturate every limit on three nodes and three workers while the leader is killed repeatedly. Every time
+//! window of the recorded log is then checked, using the timestamps of the log entries. The exit status is 1 if a limit
+//! was exceeded.
 
 #![allow(clippy::expect_used, reason = "a measurement stops at its first error")]
 
@@ -21,11 +22,11 @@ use muster_tests::{BackgroundWorker, Cluster, RECORD_APPLIED, eventually};
 
 const NODES: [u64; 3] = [1, 2, 3];
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// The minimum number of queued jobs of each type, which keeps its limits saturated.
+/// The minimum number of queued jobs of each type, which keeps the type's rate and concurrency limits saturated.
 const BACKLOG: u64 = 80;
 /// The number of jobs that must start under a leader before it is killed.
 const MIN_STARTS_PER_LEADER: u64 = 10;
-/// The maximum random delay before a kill, which keeps kills from being aligned with job starts.
+/// The maximum random delay before the leader is killed, which keeps kills from being aligned with job starts.
 const MAX_KILL_DELAY_MS: u64 = 400;
 
 #[derive(Parser)]
@@ -35,7 +36,7 @@ struct Args {
     kills: u32,
 }
 
-/// A limit to configure and then verify.
+/// A rate or concurrency limit that the test configures and then verifies.
 struct Rule {
     level: LimitLevel,
     tenants: &'static str,
@@ -227,13 +228,14 @@ fn work(client: &Client, number: usize, shared: &Arc<Shared>) -> BackgroundWorke
 /// A term and the id of its leader. Later leaderships compare greater; one term can have several leaders in succession.
 type Leadership = (u64, u64);
 
-/// Returns the leadership of node `id`, if that node reports itself as the leader.
+/// Returns the term and id of node `id`, if that node reports itself as the leader.
 async fn leadership_of(cluster: &Cluster, id: u64) -> Option<Leadership> {
     let status = cluster.status(id).await?;
     (status.leader_id == Some(id)).then_some((status.term, id))
 }
 
-/// Waits for a leadership later than `after`. Nodes may continue to report a leader that has been killed.
+/// Waits for a leader whose term and id compare greater than `after`, and returns them. Nodes may continue to report a
+/// leader that has been killed.
 async fn next_leadership(cluster: &Cluster, after: Leadership) -> Leadership {
     eventually("a new leader", TIMEOUT, || async {
         for id in NODES {
@@ -279,7 +281,8 @@ async fn kill(cluster: &mut Cluster, kills: u32, shared: &Shared) {
     }
 }
 
-/// Checks the log against every rule, prints the results, and returns the total excess.
+/// Checks the job starts in the log against every configured limit, prints the results, and returns the total amount by
+/// which limits were exceeded.
 fn check_limits(log: &[Applied], kills: u32) -> u64 {
     let starts = Starts::of(log);
     let everything: Limiter = (Level::Cluster, "".into(), "".into());
@@ -344,8 +347,8 @@ struct Row {
     tokens: u64,
     most: u64,
     excess: u64,
-    /// The excess that the same starts would have if the burst or concurrency were lower by one. A positive value shows
-    /// that the limit was saturated and that the check can detect a violation.
+    /// The amount by which the same job starts would exceed the limit if its burst or concurrency were lower by one. A
+    /// positive value shows that the limit was saturated and that the check can detect a violation.
     excess_if_tighter: u64,
 }
 

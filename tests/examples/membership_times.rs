@@ -12,7 +12,7 @@ use muster_tests::{Call, Cluster, PacedLoad, eventually};
 const TIMEOUT: Duration = Duration::from_mins(3);
 /// How long the load runs undisturbed before and after each membership change.
 const QUIET_PERIOD: Duration = Duration::from_secs(4);
-/// The delay between two calls of one caller.
+/// The delay between two enqueue calls of one caller.
 const PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Parser)]

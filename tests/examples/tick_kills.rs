@@ -1,4 +1,4 @@
-//! Checks that each tick fires once when leaders fail at that moment:
+//! Checks that each tick (scheduled time) of a schedule creates exactly one job when the leader fails at that moment:
 //! `cargo run --release -p muster-tests --example tick_kills -- --kills 1000`.
 //!
 //! Schedules tick every second on three nodes, and the leader is repeatedly killed within milliseconds of a tick. The
@@ -17,8 +17,8 @@ use muster_tests::{BackgroundWorker, Cluster, Ledger, eventually};
 const SECOND: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_mins(2);
 const SCHEDULES: [&str; 2] = ["interval", "cron"];
-/// The maximum delay between a tick and the kill. It covers the time before the leader proposes the tick, during
-/// replication, and after the tick is applied.
+/// The maximum delay between a schedule's due time (its tick) and the kill of the leader. It covers the time before the
+/// leader proposes the tick, during replication, and after the tick is applied.
 const MAX_KILL_DELAY_US: u64 = 8_000;
 
 #[derive(Parser)]
@@ -28,7 +28,8 @@ struct Args {
     kills: u32,
 }
 
-/// The time of each kill, keyed by its tick in seconds since the Unix epoch.
+/// The time at which each leader was killed, keyed by the schedule due time that the kill targeted, in seconds since
+/// the Unix epoch.
 type Kills = BTreeMap<u64, SystemTime>;
 
 fn second(at: SystemTime) -> u64 {
@@ -51,7 +52,7 @@ async fn set_up(client: &Client) -> muster_client::Result<()> {
     Ok(())
 }
 
-/// Waits until every schedule has processed the tick at the given second.
+/// Waits until every schedule's next due time is after `tick`, given in seconds since the Unix epoch.
 async fn wait_for_tick(client: &Client, tick: u64) {
     for name in SCHEDULES {
         eventually("the schedule ticks", TIMEOUT, || async {
@@ -102,7 +103,8 @@ async fn all_jobs(client: &Client) -> Vec<JobInfo> {
     }
 }
 
-/// Prints the results of one schedule, and returns the number of missing, duplicate and failed ticks.
+/// Prints the results of one schedule, and returns the number of due times whose job is missing, duplicated or did not
+/// succeed.
 fn check_schedule(name: &str, jobs: &[JobInfo], kills: &Kills) -> usize {
     let (first, last) = kills.keys().min().zip(kills.keys().max()).expect("one kill at least");
     let mut ticks: BTreeMap<u64, Vec<&JobInfo>> = (*first..=*last).map(|tick| (tick, Vec::new())).collect();

@@ -5,10 +5,10 @@ use std::io::Write;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 
-/// The value of `ACTIVE` before the environment has been read.
+/// The value of `ACTIVE` before the id of the active mutant has been read from the environment.
 const UNREAD: u32 = u32::MAX;
-/// Values of `ACTIVE` from here up take the slow path, which reads the environment or records the mutants that are
-/// reached.
+/// The lowest value of `ACTIVE` that is not a mutant id. Such values select the slow path, which reads the environment
+/// or records the mutants that a test reaches.
 const RECORDING: u32 = u32::MAX - 1;
 
 static ACTIVE: AtomicU32 = AtomicU32::new(UNREAD);

@@ -11,7 +11,7 @@ use tokio::process::{Child, Command};
 
 use crate::cluster::{Cluster, binary};
 
-/// The maximum run time of a command, including any waiting.
+/// The maximum run time of a `muster` command in a test, including any waiting.
 const COMMAND_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// The output and exit code of a command.

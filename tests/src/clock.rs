@@ -7,12 +7,14 @@ use std::process::Command;
 
 use crate::Cluster;
 
-/// The library's source. It is compiled with the C compiler, which the build requires anyway. Existing libraries cannot
-/// be used, because they allocate memory, and jemalloc reads the clock before it is able to allocate.
+/// The C source of the preloaded library that shifts a node's wall clock. It is compiled with the C compiler, which the
+/// build requires anyway. Existing libraries cannot be used, because they allocate memory, and jemalloc reads the clock
+/// before it is able to allocate.
 const SOURCE: &str = include_str!("clock.c");
 const LIBRARY: &str = "muster-clock.so";
 
-/// Returns the path of the library to preload, and compiles it into `dir` if necessary.
+/// Returns the path of the library that is preloaded to shift a node's wall clock, and compiles it into `dir` if
+/// necessary.
 pub(crate) fn library(dir: &Path) -> io::Result<PathBuf> {
     let library = dir.join(LIBRARY);
     if library.is_file() {
@@ -36,7 +38,8 @@ pub(crate) fn library(dir: &Path) -> io::Result<PathBuf> {
 /// Controls the wall clock of one node.
 #[derive(Clone, Debug)]
 pub struct Clock {
-    /// The file that contains the offset. The library reads it whenever the node reads the clock.
+    /// The file that contains the clock's offset in seconds. A library preloaded into the node reads it whenever the
+    /// node reads the clock.
     offset: PathBuf,
 }
 

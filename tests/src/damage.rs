@@ -46,7 +46,8 @@ pub fn flip(path: &Path) {
     }
 }
 
-/// Corrupts the log of a stopped node: its tables, and the write-ahead file that holds the newest entries.
+/// Corrupts the Raft log of a stopped node: its RocksDB table files, and the write-ahead file that holds the newest
+/// entries.
 pub fn corrupt_log(data: &Path) {
     for file in files(&data.join("log"), &["log", "sst"]) {
         if file.metadata().is_ok_and(|found| found.len() > 0) {
@@ -55,7 +56,7 @@ pub fn corrupt_log(data: &Path) {
     }
 }
 
-/// Corrupts all tables of the state store.
+/// Corrupts all RocksDB table files of a node's state store.
 pub fn corrupt_state(data: &Path) {
     // A state store that has never been flushed has no tables.
     for file in files(&state(data), &["sst"]) {
@@ -63,7 +64,7 @@ pub fn corrupt_state(data: &Path) {
     }
 }
 
-/// Corrupts both copies of the high-water mark.
+/// Corrupts both copies of a node's high-water mark, the file that preserves its Raft vote if the log is lost.
 pub fn corrupt_marks(data: &Path) {
     for name in ["mark-a", "mark-b"] {
         let mut file = fs::OpenOptions::new()

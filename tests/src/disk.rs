@@ -13,7 +13,7 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Returns the requirement for mounting that this machine does not meet, if any.
+    /// Returns what this machine lacks for mounting a file system (root privileges), or `None` if it can mount one.
     pub fn missing_requirement() -> Option<&'static str> {
         (!is_root()).then_some("root, to mount file systems")
     }

@@ -1,12 +1,13 @@
-//! Checks the nodes' recorded logs for violations of rate and concurrency limits, in replicated time.
+//! Checks the nodes' recorded logs for violations of rate and concurrency limits, using the timestamps of the log
+//! entries.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
 use muster_sim::history::{AcceptedJob, Applied, AppliedReader, Effect, Id, JobState, LimitLevel, Name, RateLimit};
 
-/// Identifies a limiter by level, tenant and name. The tenant is empty at the cluster level, and the name is empty at
-/// the cluster and tenant levels.
+/// Identifies the scope of a rate or concurrency limit by level, tenant and name. The tenant is empty at the cluster
+/// level, and the name is empty at the cluster and tenant levels.
 pub type Limiter = (LimitLevel, Name, Name);
 
 /// Merges the logs that the nodes recorded in `dir`, and returns each entry once, in order. Fails if an entry is
@@ -39,7 +40,8 @@ pub fn recorded_log(dir: &Path, nodes: &[u64]) -> Result<Vec<Applied>, String> {
     }
 }
 
-/// The job starts and the peak concurrency of each limiter.
+/// The job starts and the peak concurrency in a recorded log, for each scope that can have a limit: the cluster, a
+/// tenant, a queue, a kind or a limit key.
 #[derive(Default)]
 pub struct Starts {
     rated: HashMap<Limiter, Vec<(u64, u64)>>,
@@ -47,7 +49,8 @@ pub struct Starts {
 }
 
 impl Starts {
-    /// Extracts the starts from a log. Each lease grant is a start at the replicated time of its entry.
+    /// Extracts the job starts from a recorded log. Each lease grant counts as a start at the timestamp of its log
+    /// entry.
     pub fn of(log: &[Applied]) -> Self {
         let mut starts = Self::default();
         let mut live: HashMap<Id, (Vec<(Limiter, u32)>, bool)> = HashMap::new();
@@ -84,7 +87,8 @@ impl Starts {
         starts
     }
 
-    /// Returns the sorted limiters at `level` that had at least one start and whose names have the prefix `names`.
+    /// Returns the sorted limit scopes at `level` in which at least one job started and whose names have the prefix
+    /// `names`.
     pub fn limiters(&self, level: LimitLevel, names: &str) -> Vec<Limiter> {
         let all = self
             .rated
@@ -95,7 +99,7 @@ impl Starts {
         all
     }
 
-    /// Returns the time and the token cost of each start under a limiter.
+    /// Returns the time and the cost in rate limit tokens of each job that started under a limiter.
     pub fn rated(&self, limiter: &Limiter) -> &[(u64, u64)] {
         self.rated.get(limiter).map(Vec::as_slice).unwrap_or_default()
     }
@@ -121,9 +125,9 @@ fn limiters(job: &AcceptedJob) -> Vec<(Limiter, u32)> {
     all
 }
 
-/// Returns the largest number of tokens by which any window exceeds `burst + count × length / period`, rounded up, or 0
-/// if none does. `starts` contains (time in milliseconds, tokens) pairs in chronological order. Windows include both
-/// endpoints.
+/// Returns by how many tokens the job starts violate a rate limit: the most by which any time window exceeds
+/// `burst + count × length / period`, rounded up, or 0 if none does. `starts` contains (time in milliseconds, tokens)
+/// pairs in chronological order. Windows include both endpoints.
 pub fn excess(rate: RateLimit, starts: &[(u64, u64)]) -> u64 {
     let (count, period, burst) = (i128::from(rate.count), i128::from(rate.period), i128::from(rate.burst));
     // A window's excess is the difference of two terms, one that depends only on its last start and one only on its
@@ -138,7 +142,8 @@ pub fn excess(rate: RateLimit, starts: &[(u64, u64)]) -> u64 {
     u64::try_from((most + period - 1) / period).unwrap_or(u64::MAX)
 }
 
-/// Returns the highest number of tokens taken in any window of one period.
+/// Returns the highest number of rate limit tokens that job starts consumed in any time window as long as the limit's
+/// period.
 pub fn max_tokens_per_period(rate: RateLimit, starts: &[(u64, u64)]) -> u64 {
     let (mut first, mut sum, mut most) = (0, 0, 0);
     for (at, tokens) in starts {

@@ -1,4 +1,4 @@
-//! Records worker activity outside the cluster.
+//! Records the job executions that test workers perform, independently of the cluster's own records.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,7 +24,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Records the start of an execution.
+    /// Records that a worker started an attempt of a job.
     pub fn begin(&self, job: &str, fence: u64, attempt: u32) {
         let run = Run {
             fence,
@@ -36,7 +36,7 @@ impl Ledger {
         runs.entry(job.to_owned()).or_default().push(run);
     }
 
-    /// Records the end of an execution.
+    /// Records that the handler returned from the job's attempt with this fencing token.
     pub fn end(&self, job: &str, fence: u64) {
         let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
         let run = runs

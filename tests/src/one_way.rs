@@ -1,5 +1,5 @@
-//! Cuts links in one direction. A cluster must make progress as long as some node has two-way links to a majority,
-//! regardless of the previous leader.
+//! Cuts network links between nodes in one direction. A cluster must make progress as long as some node has two-way
+//! links to a majority, regardless of the previous leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,11 +15,11 @@ use crate::{Cluster, NodePorts, eventually, free_ports};
 /// A one-way link from the first node to the second.
 pub type Link = (u64, u64);
 
-/// All links in a three-node cluster.
+/// All one-way network links between the nodes of a three-node cluster.
 const LINKS: [Link; 6] = [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)];
 /// The number of clients that initially connect to each node.
 const CLIENTS: usize = 2;
-/// The maximum time between two acknowledgements for the cluster to count as making progress.
+/// The maximum time between two acknowledged enqueues for the cluster to count as making progress.
 const MAX_GAP: Duration = Duration::from_secs(1);
 /// How long the cluster must make progress to count as recovered.
 const STEADY_PERIOD: Duration = Duration::from_secs(4);
@@ -41,7 +41,7 @@ pub fn survivable() -> Vec<Vec<Link>> {
 pub struct Links {
     cluster: Cluster,
     net: Net,
-    /// The time of the last acknowledgement, in milliseconds since `began`.
+    /// The time of the last acknowledged enqueue, in milliseconds since `began`.
     last: Arc<AtomicU64>,
     began: Instant,
     _clients: JoinSet<()>,

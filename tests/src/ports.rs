@@ -5,16 +5,17 @@ use std::net::TcpListener;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// The first port. All ranges are below the ephemeral port range, because an outgoing connection could otherwise take
-/// the port of a restarting node.
+/// The lowest port that tests reserve for nodes. All reserved ports are below the ephemeral port range, because an
+/// outgoing connection could otherwise take the port of a restarting node.
 const FIRST: u16 = 10_000;
-/// The number of ports of each test process.
+/// The number of ports reserved for each test process.
 const COUNT: u16 = 1_000;
-/// The number of test processes that can run concurrently on one machine.
+/// The number of separate port ranges, and therefore of test processes that can run concurrently on one machine.
 const RANGES: u16 = 20;
 
-/// The first port of this process's range, and the lock that reserves the range until the process exits. Tests run
-/// concurrently, so without separate ranges a free port could belong to another test's node that is about to start.
+/// The first port of this process's reserved port range, and the file lock that holds the range until the process
+/// exits. Tests run concurrently, so without separate ranges a free port could belong to another test's node that is
+/// about to start.
 static RANGE: LazyLock<(u16, File)> = LazyLock::new(|| {
     let mut ranges = (0..RANGES).filter_map(|range| {
         let lock = std::env::temp_dir().join(format!("muster-ports-{range}"));

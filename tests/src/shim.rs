@@ -1,9 +1,10 @@
-//! A preloaded library that records a node's syncs and makes selected ones fail.
+//! A preloaded library that records a node's disk syncs and makes selected ones fail.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Compiles the library into `dir` and returns its path, or `None` if there is no C compiler.
+/// Compiles the preloaded library that records and fails disk syncs into `dir`. Returns its path, or `None` if there is
+/// no C compiler.
 pub fn sync_shim(dir: &Path) -> Option<PathBuf> {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("shims/sync.c");
     let library = dir.join("sync-shim.so");
@@ -19,12 +20,12 @@ pub fn sync_shim(dir: &Path) -> Option<PathBuf> {
     compiled.ok()?.success().then_some(library)
 }
 
-/// The syncs that the library recorded.
+/// The disk syncs of a node, as recorded by a library that is preloaded into it.
 #[derive(Clone, Debug, Default)]
 pub struct Syncs {
-    /// The kind of file of each sync, in order.
+    /// The kind of file that each disk sync applied to, in order.
     pub kinds: Vec<String>,
-    /// The kind of file and the time of the failed sync, in milliseconds since the Unix epoch.
+    /// The kind of file and the time, in milliseconds since the Unix epoch, of the disk sync that the test made fail.
     pub failed: Option<(String, u64)>,
 }
 

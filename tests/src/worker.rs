@@ -12,7 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tonic::metadata::MetadataValue;
 
-/// A worker session on a specific node.
+/// A worker session on a specific node that uses the gRPC protocol directly, so that a test controls every message.
 pub struct RawWorker {
     /// The session id that the node assigned.
     pub session: String,
@@ -81,12 +81,12 @@ impl RawWorker {
         })
     }
 
-    /// Announces `credits` additional free slots.
+    /// Tells the node that this worker has `credits` additional free slots for jobs.
     pub async fn credit(&self, credits: u32) {
         self.try_credit(credits).await.expect("the session is open");
     }
 
-    /// Like `credit`, but returns an error if the session is closed.
+    /// Announces `credits` additional free slots for jobs. Returns an error if the session is closed.
     pub async fn try_credit(&self, credits: u32) -> Result<(), String> {
         self.try_send(v1::WorkerFrame {
             credits,
@@ -135,7 +135,8 @@ impl RawWorker {
             .expect("the session is open")
     }
 
-    /// Like `succeed`, but has no timeout and returns an error if the session closes.
+    /// Reports a successful attempt, and waits without a timeout for the node's result for the report. Returns an error
+    /// if the session closes.
     pub async fn try_succeed(&mut self, job: &str, fence: u64) -> Result<v1::report_ack::Result, String> {
         let report = v1::AttemptReport {
             job_id: job.into(),

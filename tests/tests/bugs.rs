@@ -1,4 +1,5 @@
-//! Checks that the text replaced by each bug in `tests/mutants/bugs.toml` occurs exactly once in the core.
+//! Checks that the text replaced by each seeded bug in `tests/mutants/bugs.toml` occurs exactly once in its source file
+//! of `muster-core`.
 
 #[allow(dead_code, reason = "scripts/mutants uses the rest")]
 #[path = "../mutants/src/bugs.rs"]

@@ -224,7 +224,8 @@ fn violations(packages: &BTreeSet<String>, edges: &[Edge]) -> Vec<String> {
     violations
 }
 
-/// Returns the transitive dependencies that the table permits for a crate. Its tests may use all of them.
+/// Returns the workspace crates that `table` permits a crate to depend on, directly or transitively. Its tests may use
+/// all of them.
 fn transitive_dependencies<'a>(table: &BTreeMap<&'a str, &'a [&'a str]>, from: &str) -> BTreeSet<&'a str> {
     let mut found = BTreeSet::new();
     let mut open: Vec<&str> = table.get(from).map(|uses| uses.to_vec()).unwrap_or_default();

@@ -43,7 +43,7 @@ fn pages() -> BTreeMap<PathBuf, String> {
         .collect()
 }
 
-/// Returns the lines that are outside code blocks.
+/// Returns the lines of a Markdown page that are outside code blocks.
 fn prose(page: &str) -> impl Iterator<Item = &str> {
     let mut code = false;
     page.lines().filter(move |line| {

@@ -60,7 +60,7 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// Returns the mode for one seed.
+    /// Returns the simulation mode for one seed. `Both` uses the liveness mode for every third seed.
     pub fn of(self, seed: u64) -> sim::Mode {
         match self {
             Self::Ticks => sim::Mode::Ticks,

@@ -1,4 +1,4 @@
-//! Generates valid synthetic histories for benchmarking the checkers.
+//! Generates synthetic records of a correct test run, for benchmarking the invariant checkers.
 
 use std::io::{self, Write};
 
@@ -7,8 +7,8 @@ use crate::history::*;
 /// One job in this many has an idempotency key.
 const KEYS_EVERY: u64 = 10;
 
-/// Writes a history with approximately `calls` calls, and returns the actual number. Each job is enqueued, run and read
-/// back, and some jobs fail once.
+/// Writes a synthetic test history with approximately `calls` client calls, and returns the actual number. Each job is
+/// enqueued, run and read back, and some jobs fail once.
 pub fn write(mut output: impl Write, calls: u64) -> io::Result<u64> {
     let mut line = |record: &Record| -> io::Result<()> {
         serde_json::to_writer(&mut output, record)?;
@@ -37,7 +37,7 @@ pub fn write(mut output: impl Write, calls: u64) -> io::Result<u64> {
     Ok(jobs * 2)
 }
 
-/// Returns the header of a generated history.
+/// Returns the header of a synthetic test history, which allows timers no lateness.
 pub fn header() -> Header {
     Header {
         slack_us: 0,
@@ -45,7 +45,7 @@ pub fn header() -> Header {
     }
 }
 
-/// Returns all records of the job with the given number.
+/// Returns the history records of one synthetic job: its enqueue, its attempts, a read and its final state.
 fn job_records(number: u64) -> Vec<Record> {
     let job = Id(u128::from(number) << 64 | u128::from(number.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
     let (process, call) = ((number % 64) as u32, (number / 64 * 2 + 1) as u32);

@@ -12,23 +12,23 @@ use crate::facts::Facts;
 use crate::history::{Header, Malformed, Reader};
 use crate::workload::{Coverage, coverage};
 
-/// The verdicts of all checkers on one history.
+/// The results of all invariant checkers for one recorded test run.
 #[derive(Debug, Serialize)]
 pub struct Tally {
-    /// The tool that wrote the history.
+    /// The name of the tool that recorded the test run.
     pub source: String,
-    /// The number of records read.
+    /// The number of records in the test run's history.
     pub records: u64,
-    /// The number of client calls.
+    /// The number of client calls in the test run.
     pub calls: u64,
-    /// The verdict of each checker.
+    /// The result of each invariant checker.
     pub verdicts: Vec<Verdict>,
     /// How often each feature of the workload took effect.
     pub coverage: Coverage,
 }
 
 impl Tally {
-    /// Runs all checkers on a history.
+    /// Runs all invariant checkers on a recorded test run.
     pub fn of(facts: &Facts) -> Self {
         Self {
             source: facts.header.source.clone(),
@@ -39,7 +39,7 @@ impl Tally {
         }
     }
 
-    /// Returns the total number of items that the checkers examined.
+    /// Returns the total number of items, such as jobs and calls, that the invariant checkers examined.
     pub fn checked(&self) -> u64 {
         self.verdicts.iter().map(|verdict| verdict.judged).sum()
     }
@@ -75,7 +75,8 @@ impl fmt::Display for Tally {
     }
 }
 
-/// Reads a history file and runs all checkers on it. `change` can adjust the requirements in the header.
+/// Reads the history file of a test run and runs all invariant checkers on it. `change` can adjust the requirements in
+/// the file's header.
 pub fn check_file(path: &Path, change: impl FnOnce(&mut Header)) -> Result<Tally, Malformed> {
     let unreadable = |fault: std::io::Error| Malformed {
         line: 0,

@@ -45,17 +45,17 @@ pub struct Args {
     pub only: Vec<Kind>,
 }
 
-/// The size of each payload.
+/// The size of each benchmark job's payload, in bytes.
 pub const PAYLOAD_BYTES: usize = 256;
-/// The number of jobs in a batch.
+/// The number of jobs per enqueue call in the batch benchmark.
 pub const BATCH: usize = 100;
 /// The number of concurrent callers that enqueue batches. Each has one batch in flight at a time.
 pub const BATCH_CALLERS: usize = 8;
-/// The number of workers. Each has its own connection.
+/// The number of workers in a benchmark. Each has its own connection.
 pub const WORKERS: usize = 4;
 /// The number of jobs that each worker holds at a time.
 pub const PREFETCH: usize = 16;
-/// The number of concurrent producers in the end-to-end load.
+/// The number of concurrent producers in the end-to-end benchmark.
 pub const PRODUCERS: usize = 64;
 
 impl Args {
@@ -66,8 +66,8 @@ impl Args {
         }
     }
 
-    /// Returns the loads in the order in which they run. The drain load is first, so that its queue is filled before
-    /// other loads have left data behind.
+    /// Returns the benchmark scenarios in the order in which they run. Draining is first, so that its queue is filled
+    /// before other scenarios have left data behind.
     pub fn loads(&self) -> Vec<Load> {
         vec![
             Load::Drain,

@@ -1,4 +1,4 @@
-//! Draws throughput as an SVG bar chart with one panel per load.
+//! Draws throughput as an SVG bar chart with one panel per benchmark scenario.
 
 use crate::system::Kind;
 use crate::table::number;
@@ -11,20 +11,22 @@ const ROW_HEIGHT: usize = 22;
 const LABEL_WIDTH: usize = 192;
 const LONGEST_BAR: f64 = 165.0;
 
-/// The name and colour of a group of bars. The colours remain distinct with colour blindness.
+/// The legend text and colour for the bars of systems in one durability category. The colours remain distinct with
+/// colour blindness.
 type Group = (&'static str, &'static str);
 const MUSTER: Group = ("Muster: synced on 2 of 3 nodes", "#0072b2");
 const DURABLE: Group = ("Others: synced on 2 of 3 nodes", "#e69f00");
 const WEAKER: Group = ("Not synced or not replicated", "#b8bec6");
 
-/// The results of one load.
+/// One panel of the throughput chart, which compares all systems in one benchmark scenario.
 pub struct Panel {
     pub title: String,
     /// The median jobs per second of each system, or `None` if the system failed in every round.
     pub rates: Vec<(Kind, Option<f64>)>,
 }
 
-/// Returns the chart. It has an opaque background, so it is readable on light and dark pages.
+/// Returns the throughput bar chart as an SVG document. It has an opaque background, so it is readable on light and
+/// dark pages.
 pub fn svg(subtitle: &str, panels: &[Panel]) -> String {
     let systems = panels.iter().map(|panel| panel.rates.len()).max().unwrap_or(0);
     let panel_height = (systems + 2) * ROW_HEIGHT;

@@ -8,7 +8,7 @@ use anyhow::{Result, bail};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-/// The load fails if no job completes for this long.
+/// A benchmark scenario fails if no job completes for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A callback that receives the payload of each job that a worker starts.

@@ -46,7 +46,7 @@ impl Load {
     }
 }
 
-/// The measurements of one load.
+/// The throughput, latency and resource use of one system in one benchmark scenario.
 #[derive(Clone, Debug, Serialize)]
 pub struct Measured {
     pub load: String,
@@ -54,9 +54,10 @@ pub struct Measured {
     pub seconds: f64,
     /// Jobs per second.
     pub rate: f64,
-    /// The enqueue latency. In a paced load, it is measured from the time at which the call was due.
+    /// The enqueue latency. In a fixed-rate scenario, it is measured from the time at which the call was due.
     pub acknowledged_ms: Option<Quantiles>,
-    /// The start latency, measured from the same point as `acknowledged_ms`.
+    /// The time from a job's enqueue call until a worker starts it. In a fixed-rate scenario, it is measured from the
+    /// time at which the call was due.
     pub started_ms: Option<Quantiles>,
     /// CPU time of all servers per 100,000 jobs, in seconds.
     pub server_cpu_seconds_per_100k: Option<f64>,
@@ -64,7 +65,7 @@ pub struct Measured {
     pub client_cpu_seconds_per_100k: Option<f64>,
     /// Bytes that the servers wrote to the disk, per job.
     pub written_bytes_per_job: Option<f64>,
-    /// The resource use with a full queue. Set only for the drain load.
+    /// The servers' memory and disk use with a full queue. Set only for the scenario that drains a prefilled queue.
     pub filled: Option<Filled>,
 }
 
@@ -78,7 +79,7 @@ pub struct Filled {
     pub disk_bytes: u64,
 }
 
-/// Runs one load on a new queue and returns its measurements.
+/// Runs one benchmark scenario on a new queue and returns its measurements.
 pub async fn measure(system: &dyn System, load: Load, args: &Args) -> Result<Measured> {
     let name: String = load.name().chars().filter(char::is_ascii_alphanumeric).collect();
     let queue = system.queue(&name).await.context("making a queue")?;
@@ -121,7 +122,7 @@ impl Run<'_> {
         let before = self.written_bytes_by_node();
         let budget = Budget {
             left: AtomicU64::new(self.args.queued),
-            // The timeout of the whole turn limits the time for filling the queue.
+            // Filling the queue is limited only by the overall timeout for this system's run.
             until: None,
         };
         let (jobs, _) = self
@@ -278,7 +279,7 @@ impl Run<'_> {
     }
 }
 
-/// Limits the number of jobs and the duration of one load.
+/// Limits the number of jobs that one benchmark scenario enqueues, and for how long.
 struct Budget {
     left: AtomicU64,
     until: Option<Instant>,

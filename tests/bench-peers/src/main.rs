@@ -27,8 +27,8 @@ use crate::args::Args;
 use crate::load::Load;
 use crate::report::{Failure, Report, Turn};
 
-/// The time that a turn may take in addition to its loads, for filling and draining queues and for delays on a busy
-/// machine.
+/// The time that one system may take per round beyond the duration of its scenarios, for filling and draining queues
+/// and for delays on a busy machine.
 const TURN_TIMEOUT_MARGIN: Duration = Duration::from_secs(90);
 
 #[tokio::main(flavor = "current_thread")]
@@ -85,9 +85,9 @@ async fn run(args: &Args) -> Result<bool> {
     Ok(report.failures.is_empty())
 }
 
-/// Starts a system, runs every load against it, and stops it.
+/// Starts a job system, runs every benchmark scenario against it, and stops it.
 async fn take_turn(args: &Args, loads: &[Load], turn: &mut Turn, bar: &ProgressBar) -> Result<()> {
-    // Flush the writes of earlier turns, so that they do not affect this measurement.
+    // Flush the writes of the systems measured earlier, so that they do not affect this measurement.
     let flushed = tokio::task::spawn_blocking(|| Command::new("sync").status());
     if !flushed.await?.context("running sync")?.success() {
         bail!("sync failed");

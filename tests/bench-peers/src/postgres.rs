@@ -30,7 +30,7 @@ const SETTINGS: [&str; 7] = [
 ];
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A running cluster. Dropping it stops the servers and removes their data.
+/// A running PostgreSQL primary with two standbys. Dropping it stops the servers and removes their data.
 pub struct Postgres {
     servers: Servers,
     /// The primary's URL.

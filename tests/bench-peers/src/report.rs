@@ -1,4 +1,4 @@
-//! Reports the results as text and in machine-readable form.
+//! Reports the benchmark results as text and in machine-readable form.
 
 use std::fmt::Write;
 
@@ -11,7 +11,7 @@ use crate::load::{Load, Measured, TOTAL_CONCURRENCY};
 use crate::system::Kind;
 use crate::table::{Row, Spread, markdown, median, number, spread};
 
-/// The results of one system in one round.
+/// The benchmark results of one job system in one round.
 #[derive(Clone, Debug, Serialize)]
 pub struct Turn {
     pub kind: Kind,
@@ -37,7 +37,7 @@ impl Turn {
     }
 }
 
-/// An error that prevented a system from completing a round.
+/// An error that prevented a job system from completing a round of the benchmark.
 #[derive(Clone, Debug, Serialize)]
 pub struct Failure {
     pub kind: Kind,
@@ -55,7 +55,7 @@ impl Failure {
     }
 }
 
-/// The results of all rounds.
+/// The benchmark results of all job systems in all rounds.
 #[derive(Debug, Serialize)]
 pub struct Report {
     pub payload_bytes: usize,
@@ -123,7 +123,8 @@ impl Report {
         text
     }
 
-    /// Draws the median throughput of each load that does not have a fixed rate.
+    /// Draws an SVG chart of each system's median throughput in every benchmark scenario that does not have a fixed
+    /// rate.
     pub fn chart(&self) -> String {
         let panel = |load: &Load| {
             let title = load.name();

@@ -59,7 +59,7 @@ impl Servers {
         self.dir.path()
     }
 
-    /// Creates a subdirectory of the system's directory.
+    /// Creates a subdirectory of the temporary directory that holds the servers' data and logs.
     pub fn make_dir(&self, name: &str) -> Result<PathBuf> {
         let path = self.path().join(name);
         fs::create_dir_all(&path).with_context(|| format!("creating {}", path.display()))?;
@@ -130,7 +130,8 @@ pub fn disk_bytes(dir: &Path) -> u64 {
         .sum()
 }
 
-/// Creates a command that uses the unpacked packages and does not inherit this process's environment.
+/// Creates a command that finds binaries and libraries in `packages`, where the other job systems were unpacked, and
+/// does not inherit this process's environment.
 pub fn command(program: &Path, packages: &Path, home: &Path) -> Command {
     let mut command = Command::new(program);
     let bin = packages.join("usr/bin");

@@ -1,6 +1,6 @@
 //! Formats tables that are readable both in a terminal and as Markdown.
 
-/// The cells of one row.
+/// The cells of one row of a Markdown table.
 pub type Row = Vec<String>;
 
 /// Formats a Markdown table with padded columns. All columns except the first are right-aligned.
@@ -72,7 +72,7 @@ pub fn spread(values: Option<Spread>, digits: usize) -> String {
     }
 }
 
-/// Formats only the median.
+/// Formats the median of the values with `digits` decimal places, or a dash if there are none.
 pub fn median(values: Option<Spread>, digits: usize) -> String {
     values.map_or_else(|| "–".into(), |values| number(values.median, digits))
 }

@@ -1,4 +1,4 @@
-//! Each fault, the operator's response to it, and the condition for full recovery.
+//! The faults whose recovery time is measured, the operator's response to each, and the condition for full recovery.
 
 use std::time::{Duration, Instant};
 
@@ -43,7 +43,8 @@ pub struct Injection {
     pub injected: Instant,
     /// When recovery could start, because the node was restarted or the fault ended.
     pub repaired: Instant,
-    /// When every member had applied all entries that were committed before the repair.
+    /// When every node had applied all log entries that were committed before the node was restarted or the fault
+    /// ended.
     pub recovered: Instant,
 }
 

@@ -14,10 +14,10 @@ use muster_tests::{Call, PacedLoad, states};
 
 use fault::{Fault, Injection, Testbed};
 
-/// The number of concurrent callers. Each waits for `PAUSE` between calls.
+/// The number of concurrent callers that enqueue jobs while faults are injected. Each waits for `PAUSE` between calls.
 const CALLERS: u32 = 8;
 const PAUSE: Duration = Duration::from_millis(10);
-/// How long the load runs undisturbed between two injections.
+/// How long the load runs undisturbed between two fault injections.
 const QUIET_PERIOD: Duration = Duration::from_millis(500);
 
 #[derive(Parser)]
@@ -78,7 +78,7 @@ async fn measure(fault: Fault, times: u32) -> Row {
     }
 }
 
-/// Formats the median, minimum and maximum.
+/// Formats the median, minimum and maximum of durations in seconds.
 fn spread(values: &[f64]) -> String {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);

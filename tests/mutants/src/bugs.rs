@@ -5,20 +5,21 @@ use std::path::Path;
 
 use serde::Deserialize;
 
-/// An entry of `bugs.toml`.
+/// A deliberate bug in the state machine that the tests must detect, as defined in `bugs.toml`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Bug {
     /// A description of the faulty behaviour.
     pub what: String,
-    /// Whether the bug affects only fair shares, which the history checkers cannot detect.
+    /// Whether the bug affects only the fair sharing of workers. The simulator's checkers cannot detect such a bug, so
+    /// a property test is run instead.
     #[serde(default)]
     pub shares: bool,
     /// The edits as (file, original text, replacement). The original text must occur exactly once in the file.
     changes: Vec<(String, String, String)>,
 }
 
-/// All bugs, keyed by name. A bug's number is its position in the map, starting at 1.
+/// All deliberately seeded bugs, keyed by name. The id that activates a bug is its position in the map, starting at 1.
 pub type Bugs = BTreeMap<String, Bug>;
 
 /// One text replacement in a source file.
@@ -29,14 +30,14 @@ struct Change<'a> {
     replacement: String,
 }
 
-/// Reads `tests/mutants/bugs.toml`.
+/// Reads the definitions of the seeded bugs from `tests/mutants/bugs.toml`.
 pub fn read(repository: &Path) -> Result<Bugs, String> {
     let text = read_file(&repository.join("tests/mutants/bugs.toml"))?;
     toml::from_str(&text).map_err(|error| format!("tests/mutants/bugs.toml: {error}"))
 }
 
-/// Returns the contents of the core's affected files with all bugs inserted, keyed by path. Fails if a bug's original
-/// text does not occur exactly once, or if two edits overlap.
+/// Returns the affected source files of `muster-core` with all seeded bugs inserted, keyed by path. Fails if a bug's
+/// original text does not occur exactly once, or if two edits overlap.
 pub fn sources(bugs: &Bugs, repository: &Path) -> Result<BTreeMap<String, String>, String> {
     let mut files: BTreeMap<String, (String, Vec<Change<'_>>)> = BTreeMap::new();
     for (number, (bug, Bug { changes, .. })) in (1..).zip(bugs) {

@@ -12,7 +12,7 @@ use crate::tree::{CRATE, Tree};
 pub struct Built {
     /// The test binaries and their names. `lib` contains the unit tests.
     pub tests: Vec<(String, PathBuf)>,
-    /// The simulator, if it was requested.
+    /// The path of the simulator binary, if it was built.
     pub simulator: Option<PathBuf>,
 }
 
@@ -69,7 +69,7 @@ pub fn build(tree: &mut Tree, with_simulator: bool) -> anyhow::Result<Built> {
     build_binaries(tree, &["--lib", "--tests"], with_simulator)
 }
 
-/// Builds the selected test targets of the core, and optionally the simulator.
+/// Builds the selected test targets of `muster-core`, and optionally the simulator.
 pub fn build_binaries(tree: &Tree, tests: &[&str], with_simulator: bool) -> anyhow::Result<Built> {
     let lines = cargo(tree, &[&["test", "--no-run", "--package", CRATE], tests].concat())?;
     let tests = lines.into_iter().filter_map(|line| {

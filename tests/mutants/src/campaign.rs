@@ -17,9 +17,9 @@ use crate::{Args, for_each_parallel, lock};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum MutantOutcome {
-    /// A test failed.
+    /// A test in the given group failed with the mutant active, and so detected it.
     Killed(Ring),
-    /// A test exceeded its CPU time limit.
+    /// A test in the given group exceeded its CPU time limit with the mutant active, which counts as detection.
     OutOfTime(Ring),
     /// All tests that reach the mutant passed.
     Survived,
@@ -36,7 +36,7 @@ impl MutantOutcome {
     }
 }
 
-/// One line of the results file.
+/// One line of the results file: a mutant's name and whether the tests detected it.
 #[derive(Serialize, Deserialize)]
 struct Line {
     mutant: String,
@@ -46,7 +46,7 @@ struct Line {
 /// The outcome of each mutant, keyed by its name.
 pub type Outcomes = BTreeMap<String, MutantOutcome>;
 
-/// Reads the outcomes that earlier runs recorded.
+/// Reads the mutant outcomes that earlier runs recorded in the results file.
 pub fn read(file: &Path) -> Outcomes {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     // The last line is truncated if the run was interrupted.

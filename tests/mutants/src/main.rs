@@ -52,7 +52,7 @@ pub struct Args {
     /// Tests run at once; default: as many as there are processors.
     #[arg(long, default_value_t = processors())]
     jobs: usize,
-    /// The working directory of the tests.
+    /// The working directory in which the tests run against mutants.
     #[arg(skip)]
     scratch: PathBuf,
 }
@@ -72,7 +72,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns the number of surviving mutants in excess of the budget, or the number of undetected bugs.
+/// Runs the mutation tests. Returns the number of surviving mutants beyond the allowed percentage or, with `--bugs`,
+/// the number of undetected seeded bugs.
 fn run(mut args: Args) -> anyhow::Result<usize> {
     std::fs::create_dir_all(&args.work)?;
     let work = std::fs::canonicalize(&args.work)?;
@@ -114,8 +115,8 @@ fn run(mut args: Args) -> anyhow::Result<usize> {
     Ok(report.survivors.saturating_sub(chosen.len() * args.budget / 100))
 }
 
-/// Loads the earlier outcomes that are still valid, so that an interrupted run can resume. Outcomes are valid if the
-/// sources and tests are unchanged.
+/// Loads the mutant outcomes of earlier runs that are still valid, so that an interrupted run can resume. Outcomes are
+/// valid if the sources and tests are unchanged.
 fn load_previous_outcomes(args: &Args, tree: &Tree, work: &Path, file: &Path) -> anyhow::Result<campaign::Outcomes> {
     let now = format!("{:x} {} {}", tree.fingerprint, args.cases, args.seeds);
     let mark = work.join("tried-with");

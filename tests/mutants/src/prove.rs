@@ -9,12 +9,13 @@ use crate::build::Built;
 use crate::suite::RUN_WITH_LIMITS;
 use crate::{Args, for_each_parallel};
 
-/// The CPU time limit for one bug, in seconds.
+/// The CPU time limit for the test run that must detect one seeded bug, in seconds.
 const SECONDS_MAX: &str = "900";
-/// The range of simulator seeds to try for one bug.
+/// The range of random seeds with which the simulator tries to detect one seeded bug.
 const SEEDS: &str = "0..300";
 
-/// Tries to detect the named bugs, or all bugs if `names` is empty. Returns the number of undetected bugs.
+/// Checks that the tests detect the named seeded bugs, or all of them if `names` is empty. Returns the number of
+/// undetected bugs.
 pub fn prove(args: &Args, bugs: &Bugs, names: &[String], built: &Built) -> anyhow::Result<usize> {
     if let Some(unknown) = names.iter().find(|name| !bugs.contains_key(*name)) {
         bail!("there is no bug {unknown:?} in tests/mutants/bugs.toml");
@@ -38,7 +39,8 @@ pub fn prove(args: &Args, bugs: &Bugs, names: &[String], built: &Built) -> anyho
     Ok(missed)
 }
 
-/// Runs the check for one bug, and describes how the bug was detected. Returns `None` if it was not.
+/// Runs the simulator or the fairness property test with one seeded bug active, and describes how the bug was detected.
+/// Returns `None` if it was not.
 fn found_by(args: &Args, built: &Built, number: u32, bug: &Bug) -> anyhow::Result<Option<String>> {
     let (program, arguments, found): (_, &[&str], _) = if bug.shares {
         let properties = built.tests.iter().find(|(name, _)| name == "properties");

@@ -17,8 +17,7 @@ use crate::{Args, for_each_parallel, lock};
 /// machine does not kill mutants. The memory limit stops loops that allocate endlessly.
 pub const RUN_WITH_LIMITS: &str = "ulimit -t \"$1\" && ulimit -v 4000000 && shift && exec \"$@\"";
 
-/// A shell script that runs a test with the same memory limit, and then prints its user and system CPU time on the last
-/// line.
+/// A shell script that runs a test with a memory limit, and then prints its user and system CPU time on the last line.
 const RUN_WITH_TIMING: &str = "ulimit -v 4000000 && \"$@\" >/dev/null && times";
 
 /// The exit codes with which the test harness and the simulator report a failure.
@@ -26,11 +25,11 @@ const FAILURE_EXIT_CODES: [i32; 2] = [101, 1];
 /// SIGILL, SIGABRT, SIGBUS and SIGSEGV: the signals that indicate a crash.
 const CRASH_SIGNALS: [i32; 4] = [4, 6, 7, 11];
 
-/// The test that checks the quality of the random histories. It is skipped, because it is the slowest test and detects
-/// no additional mutants.
+/// The test that checks the quality of the property tests' random inputs. Mutation testing skips it, because it is the
+/// slowest test and detects no additional mutants.
 const SKIPPED_TEST: &str = "effort::random_histories_are_not_idle";
 
-/// A group of tests.
+/// A group of tests that can detect a mutant: unit tests, property tests or the simulator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Ring {
@@ -47,7 +46,7 @@ pub enum Ring {
 pub struct Test {
     /// The names of the binary and the test.
     pub name: String,
-    /// The group that the test belongs to.
+    /// Whether this is a unit test, a property test or the simulator.
     pub ring: Ring,
     /// The ids of the mutants that the test reaches.
     pub reached: BTreeSet<u32>,
@@ -68,8 +67,8 @@ pub enum TestResult {
     OutOfTime,
 }
 
-/// Returns all tests, sorted by group and then by CPU time. The list is cached, so that a resumed run does not profile
-/// the tests again.
+/// Returns all tests, each with the mutants that it reaches: unit tests, then property tests, then the simulator, and
+/// fastest first within each group. The list is cached, so that a resumed run does not profile the tests again.
 pub fn all(args: &Args, built: &Built, tree: &Tree, work: &Path) -> anyhow::Result<Vec<Test>> {
     let file = work.join(format!(
         "tests-{:x}-{}-{}.json",

@@ -8,9 +8,9 @@ use anyhow::Context;
 
 use crate::mutate::{self, Mutant, Segment, Site};
 
-/// The crate under test.
+/// The crate to which mutations are applied.
 pub const CRATE: &str = "muster-core";
-/// The other crates that the workspace needs.
+/// The crates that are copied into the mutation testing workspace without being mutated.
 const OTHER_CRATES: [&str; 4] = ["muster-cron", "muster-encoding", "muster-record", "muster-sim"];
 /// Path fragments of files that are not mutated: tests, and the consistency checks that they run on the state. A mutant
 /// that disables a check has no effect while the state is correct, so it reveals nothing about the tests.
@@ -30,7 +30,7 @@ struct File {
 
 /// A copy of the workspace that contains the mutated crate.
 pub struct Tree {
-    /// The workspace's directory.
+    /// The directory of the workspace copy that contains the mutated crate.
     pub root: PathBuf,
     /// All mutants. A mutant's index is its id minus 1.
     pub mutants: Vec<Mutant>,
@@ -43,7 +43,7 @@ pub struct Tree {
 
 impl Tree {
     /// Copies the required crates from the repository and finds all mutants. If `bugs` is given, no mutants are
-    /// generated, and its files replace the originals.
+    /// generated; its source files, which contain seeded bugs, replace the originals.
     pub fn make(repository: &Path, root: PathBuf, bugs: Option<&BTreeMap<String, String>>) -> anyhow::Result<Self> {
         let mut tree = Self {
             root,
@@ -152,7 +152,8 @@ impl Tree {
         Ok(())
     }
 
-    /// Returns the mutants of the smallest generated segment that contains the span of a compiler error.
+    /// Returns the ids of the mutants that may have caused a compiler error: those in the smallest piece of generated
+    /// code that contains the error's span.
     pub fn blame(&self, file: &str, start: usize, end: usize) -> Vec<u32> {
         let path = file.strip_prefix(&format!("crates/{CRATE}/")).unwrap_or(file);
         let segments = self
@@ -177,7 +178,7 @@ impl Tree {
         std::fs::write(&path, text).with_context(|| path.display().to_string())
     }
 
-    /// Removes the files that no longer exist in the repository.
+    /// Removes the files from the workspace copy that no longer exist in the repository.
     fn remove_stale_files(&self, current_files: &BTreeSet<String>) -> anyhow::Result<()> {
         let mut paths = Vec::new();
         list(&self.root.join("crates"), &mut paths)?;

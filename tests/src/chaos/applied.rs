@@ -1,4 +1,4 @@
-//! Enables recording of applied entries on each node, and merges those records into the history.
+//! Makes each node record the log entries that it applies, and merges those records into the history of the chaos run.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use muster_sim::history::{AppliedReader, Record, digest, machine_clock};
 use crate::chaos::world::World;
 use crate::{Cluster, RECORD_APPLIED};
 
-/// The directory in which the nodes of a run record the entries that they apply.
+/// The directory in which the nodes of a chaos run record the Raft log entries that they apply.
 pub(crate) struct AppliedLogs(PathBuf);
 
 impl AppliedLogs {
@@ -18,14 +18,14 @@ impl AppliedLogs {
         Self(cluster.path().join("applied"))
     }
 
-    /// Enables recording on a node, starting with its next start.
+    /// Makes a node record the log entries that it applies, from the next time it starts.
     pub(crate) fn ask(cluster: &mut Cluster, id: u64) {
         let dir = Self::of(cluster).0.display().to_string();
         cluster.set_environment(id, RECORD_APPLIED, &dir);
     }
 
-    /// Copies all records into the history and returns their number. An entry's effects are written only once, unless
-    /// they differ between nodes. All nodes must have exited.
+    /// Copies the nodes' records of applied log entries into the run's history file, and returns their number. An
+    /// entry's effects are written only once, unless they differ between nodes. All nodes must have exited.
     ///
     /// `last` is the highest node id that was ever used. `ids` are the remaining nodes, each of which must have
     /// recorded at least one entry.
@@ -77,7 +77,7 @@ impl AppliedLogs {
         all
     }
 
-    /// Removes the recordings after they have been merged.
+    /// Deletes the nodes' records of applied entries, once they have been merged into the run's history.
     pub(crate) fn remove(&self) {
         remove(&self.0);
     }

@@ -1,4 +1,4 @@
-//! Ends a run: waits for all work to finish and records the final state.
+//! Ends a chaos run: waits for all jobs to finish and records the final state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,11 +12,12 @@ use crate::chaos::observer::Observer;
 use crate::chaos::scan::jobs_and_tenants;
 use crate::chaos::world::World;
 
-/// How long the drain may continue without the number of live jobs decreasing, allowing for slow machines. The whole
-/// drain may take longer, because longer runs leave more jobs waiting for rate limits.
+/// How long the end of a chaos run waits for the number of unfinished jobs to decrease, allowing for slow machines.
+/// Finishing all jobs may take longer, because longer runs leave more jobs waiting for rate limits.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_mins(4);
 
-/// Waits until no job is live. Returns `false` if the drain stalls.
+/// Waits until all jobs have finished, while undoing pauses and other holds that the workload left behind. Returns
+/// `false` if the number of unfinished jobs stops decreasing.
 pub(crate) async fn drain(world: &Arc<World>) -> bool {
     let client = world.client(0);
     let mut end = Instant::now() + DRAIN_TIMEOUT;
@@ -83,7 +84,7 @@ async fn release_orders(world: &World, process: &mut Process) {
     }
 }
 
-/// Whether no bulk redrive can create more jobs.
+/// Returns whether all bulk redrives have finished, so that none of them can create more jobs.
 async fn redrives_finished(client: &Client) -> Result<bool, Error> {
     for tenant in &TENANTS {
         let redrives = client.with_tenant(tenant.name)?.redrives().await?;
@@ -139,7 +140,8 @@ pub(crate) async fn scan(world: &World, observer: &Observer, ids: &[u64]) {
     }));
 }
 
-/// Returns the state of all nodes once they have applied the same index, or their latest state after a timeout.
+/// Returns each node's applied log index and state hash once all nodes have reached the same index, or the latest
+/// values after a timeout.
 async fn nodes(observer: &Observer, ids: &[u64]) -> Vec<FinalNode> {
     let end = Instant::now() + Duration::from_mins(1);
     loop {

@@ -1,4 +1,4 @@
-//! Polls all nodes for the current leader, and checks that nodes at the same index have the same state.
+//! Polls all nodes for the current leader, and checks that nodes at the same applied log index have the same state.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// The timeout of a status request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Polls the status of all nodes. Clones share their observations.
+/// Polls the status of all nodes to track the leader and compare their state hashes. Clones share their observations.
 #[derive(Clone)]
 pub(crate) struct Observer {
     watched: Arc<Mutex<BTreeMap<u64, Watched>>>,
@@ -98,8 +98,8 @@ impl Observer {
         }
         let (index, hash) = (status.applied_index, status.state_hash);
         if index == 0 {
-            // Index 0 is ambiguous: a node that is joining or being refilled also reports it before it has applied
-            // anything.
+            // Index 0 is ambiguous: a node that is joining or being repaired from its peers also reports it before it
+            // has applied anything.
             return;
         }
         match seen.hashes.insert(index, (hash, id)) {
@@ -126,7 +126,7 @@ impl Observer {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).leaders.len()
     }
 
-    /// Returns how often the hashes of two nodes were compared at the same index.
+    /// Returns how often the state hashes of two nodes were compared at the same applied log index.
     pub(crate) fn compared(&self) -> u64 {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).compared
     }

@@ -8,7 +8,7 @@ use crate::chaos::Fault;
 /// The options of a chaos run.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// How long faults and load continue.
+    /// How long the chaos run injects faults and generates load.
     pub time: Duration,
     /// The number of nodes: 3 or 5.
     pub nodes: usize,

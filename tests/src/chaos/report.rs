@@ -10,7 +10,7 @@ use muster_sim::history::OperationKind;
 
 use crate::chaos::Fault;
 
-/// The statistics of one kind of fault.
+/// How often one kind of fault was injected during a chaos run, and how often it had an effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FaultCount {
     /// How often the fault was injected.
@@ -25,9 +25,10 @@ pub struct Report {
     pub seed: u64,
     /// How long faults and load continued.
     pub time: Duration,
-    /// The statistics of each fault.
+    /// How often each kind of fault was injected and had an effect.
     pub faults: BTreeMap<Fault, FaultCount>,
-    /// For each operation, the number of calls that were done, not done and unknown.
+    /// For each API operation, the number of calls that succeeded, that failed without effect, and whose outcome is
+    /// unknown.
     pub calls: BTreeMap<OperationKind, [u64; 3]>,
     /// The longest time without an acknowledged enqueue, and its offset from the start of the run.
     pub gap: (Duration, Duration),
@@ -35,15 +36,16 @@ pub struct Report {
     pub drained_after: Duration,
     /// The number of leaders that were elected.
     pub leaders: usize,
-    /// How often the hashes of two nodes were compared at the same index.
+    /// How often the state hashes of two nodes were compared at the same applied log index.
     pub compared: u64,
-    /// The number of applied entries that the nodes recorded.
+    /// The number of applied log entries that the nodes recorded, summed over all nodes.
     pub recorded: u64,
     /// The highest resident memory of any node, in bytes.
     pub peak_memory: u64,
-    /// The results of the history checkers.
+    /// The results of checking the run's recorded history for invariant violations.
     pub tally: Tally,
-    /// Problems that the harness found, apart from the checkers' violations.
+    /// Problems that the test harness itself found, such as a node that panicked, as opposed to invariant violations in
+    /// the recorded history.
     pub complaints: Vec<String>,
     /// The directory with the logs, data and history, if it was kept.
     pub kept: Option<PathBuf>,

@@ -25,18 +25,20 @@ use crate::chaos::work::Workers;
 use crate::chaos::world::{Addresses, Calls, Complaints, Resource, World};
 use crate::{Cluster, NodePorts, eventually, free_ports};
 
-/// How far the clocks of nodes and the deliveries to workers may deviate from the recorder's clock. A frozen node
-/// delivers its pending jobs only when it resumes.
+/// How far the nodes' clocks and the times of job deliveries may deviate from the clock that timestamps the run's
+/// history. A frozen node delivers its pending jobs only when it resumes.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(25);
 /// The interval between two progress lines.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-/// The startup timeout, which allows for a five-node cluster on a busy machine.
+/// How long a chaos run waits for its cluster to start. It allows for five nodes on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
-/// Additional configuration, which soon disconnects the workers that remain on a drained node.
+/// Additional settings for `cluster.toml`, which disconnect the workers that remain on a drained node after 4 seconds.
 const EXTRA_CONFIG: &str = "\n[server]\nsession_drain = \"4s\"\n";
-/// In a run of this length, every feature of the workload must take effect.
+/// A chaos run of at least this length fails unless its workload exercised every product feature that the checkers
+/// track.
 const ALL_FEATURES: Duration = Duration::from_mins(5);
-/// The assumed maximum interval between two faults.
+/// The assumed maximum interval between two injected faults, used to decide whether a run is long enough to include
+/// every kind of fault.
 const MAX_FAULT_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Runs a cluster under load and faults, and checks the recorded history.
@@ -172,7 +174,7 @@ impl Running {
     }
 }
 
-/// The directory that contains a run's files.
+/// The directory that contains a chaos run's configuration, data, logs and history.
 struct RunDirectory {
     path: PathBuf,
     temporary: Option<TempDir>,

@@ -1,4 +1,4 @@
-//! Performs the final scan through the client API.
+//! Reads the final state of all jobs, queues and tenants through the client API at the end of a chaos run.
 
 use std::time::UNIX_EPOCH;
 
@@ -37,8 +37,8 @@ pub(crate) async fn jobs_and_tenants(client: &Client, tenants: &[&str], recorder
     Ok(())
 }
 
-/// Converts a job to its final record. The API does not report the number of failed attempts, so it is derived from the
-/// other counts.
+/// Converts a job from the API to the record of its final state in the run's history. The API does not report the
+/// number of failed attempts, so it is derived from the other counts.
 fn final_job(job: &JobInfo) -> Option<FinalJob> {
     let last_attempt_ok = matches!(job.state, JobState::Succeeded | JobState::Running);
     let ended_at = job.ended_at.and_then(|at| at.duration_since(UNIX_EPOCH).ok());

@@ -37,8 +37,8 @@ impl World {
         StdRng::from_seed(seed)
     }
 
-    /// Returns a client whose first node is selected by `number`. Its deadline is short, so that some calls have an
-    /// unknown outcome.
+    /// Returns a client that connects first to the node selected by `number`. Its deadline is short, so that some calls
+    /// have an unknown outcome.
     pub(crate) fn client(&self, number: usize) -> Client {
         self.client_within(number, Duration::from_secs(5), Duration::from_secs(2))
     }
@@ -164,7 +164,7 @@ impl Resource {
     }
 }
 
-/// Counts the outcomes of calls by operation, and tracks the longest time without an acknowledged enqueue.
+/// Counts the outcomes of client calls by operation, and tracks the longest time without an acknowledged enqueue.
 pub(crate) struct Calls(Mutex<Counted>);
 
 struct Counted {
@@ -189,7 +189,7 @@ impl Default for Calls {
 }
 
 impl Calls {
-    /// Marks the start of the load, from which gaps are measured.
+    /// Marks the start of the load, from which the periods without an acknowledged enqueue are measured.
     pub(crate) fn begin(&self) {
         let mut counted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         counted.began = Instant::now();
@@ -210,7 +210,8 @@ impl Calls {
         }
     }
 
-    /// Returns the number of calls that were done, not done and unknown, for each operation.
+    /// Returns, for each API operation, the number of calls that succeeded, that failed without effect, and whose
+    /// outcome is unknown.
     pub(crate) fn by_kind(&self) -> BTreeMap<OperationKind, [u64; 3]> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).by_kind.clone()
     }
@@ -229,7 +230,8 @@ impl Calls {
     }
 }
 
-/// Problems that the harness found, apart from the checkers' violations. Clones share the same list.
+/// Problems that the test harness itself found, such as a node that panicked, as opposed to invariant violations in the
+/// recorded history. Clones share the same list.
 #[derive(Clone, Default)]
 pub(crate) struct Complaints(Arc<Mutex<Vec<String>>>);
 

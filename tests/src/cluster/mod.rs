@@ -20,8 +20,8 @@ use crate::wait::eventually;
 /// The maximum time for a node to start on a busy machine, including the replay of its log.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The environment variable that names the directory in which a node records its applied entries. Must match the
-/// constant in `muster-server`.
+/// The environment variable that names the directory in which a node records the log entries that it applies, for tests
+/// to check. Must match the constant in `muster-server`.
 pub const RECORD_APPLIED: &str = "MUSTER_RECORD_APPLIED";
 
 /// Returns the path of the `muster` binary from the same build as this test.
@@ -103,7 +103,7 @@ impl Cluster {
         Self::start_with("").await
     }
 
-    /// Like `start`, but appends `tables` to `cluster.toml`.
+    /// Starts three nodes with the TOML text `tables` appended to `cluster.toml`, and waits until they have a leader.
     pub async fn start_with(tables: &str) -> Self {
         let mut cluster = Self::prepare(tables);
         cluster.start_all();
@@ -124,8 +124,8 @@ impl Cluster {
         cluster
     }
 
-    /// Creates the configuration of `nodes` in `path`, which is not removed on drop. Each node has its own file, for
-    /// which `dial` returns the addresses that override those of its peers, such as proxies.
+    /// Creates the configuration of `nodes` in `path`, which is not removed on drop. Each node has its own file. `dial`
+    /// returns, for a node id, the addresses that this node uses in place of its peers' real ones, such as proxies.
     pub fn prepare_in(
         path: &Path,
         nodes: &[NodePorts],
@@ -275,12 +275,12 @@ impl Cluster {
         format!("http://{}", self.api(id))
     }
 
-    /// Returns a node's API address in the form that its configuration uses.
+    /// Returns a node's API address as `host:port`, without a URL scheme.
     pub fn api(&self, id: u64) -> String {
         format!("127.0.0.1:{}", self.process(id).ports.api)
     }
 
-    /// Returns a node's peer address in the form that its configuration uses.
+    /// Returns the `host:port` address on which a node listens for other nodes.
     pub fn peer(&self, id: u64) -> String {
         format!("127.0.0.1:{}", self.process(id).ports.peer)
     }
@@ -332,7 +332,7 @@ impl Cluster {
         self.start_node_with(id, &[]);
     }
 
-    /// Like `start_node`, but passes additional arguments for this start only.
+    /// Starts a node that is not running, with additional `muster server` arguments for this start only.
     pub fn start_node_with(&mut self, id: u64, arguments: &[&str]) {
         let (program, armed) = match &self.failpoints {
             Some(program) => (program.clone(), Some(("MUSTER_FAILPOINTS", self.armed(id)))),
@@ -432,7 +432,8 @@ impl Cluster {
         self.run_to_exit_with(config, id, &[]).await
     }
 
-    /// Like `run_to_exit`, but passes additional arguments.
+    /// Runs `muster server` for one node with the given configuration and additional arguments, until it exits on its
+    /// own.
     pub async fn run_to_exit_with(&self, config: &str, id: u64, arguments: &[&str]) -> Exit {
         let file = self.path.join("other.toml");
         std::fs::write(&file, config).expect("the temporary directory is writable");
@@ -495,7 +496,7 @@ impl Cluster {
         *self.ids().iter().find(|id| **id != leader).expect("three nodes")
     }
 
-    /// Waits until all nodes have applied the same index, and asserts that their state hashes are equal.
+    /// Waits until all nodes have applied the same log index, and asserts that their state hashes are equal.
     pub async fn agree(&self) {
         let ids = self.ids();
         let hashes = eventually("all nodes at one index", START_TIMEOUT, || async {

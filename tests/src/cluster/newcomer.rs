@@ -14,7 +14,8 @@ impl Cluster {
         self.prepare_node_with(NodePorts::of(id), &[member], &[]);
     }
 
-    /// Like `prepare_node`, but with explicit ports, members to contact, and overrides for the addresses of peers.
+    /// Creates the configuration of an additional node, without starting it. `members` are the nodes that it contacts,
+    /// and `dial` overrides the addresses at which it reaches its peers.
     pub fn prepare_node_with(&mut self, own: NodePorts, members: &[NodePorts], dial: &[(u64, String)]) {
         let mut nodes = members.to_vec();
         nodes.push(own);
@@ -63,7 +64,7 @@ impl Cluster {
         self.exit_within(id, START_TIMEOUT).await
     }
 
-    /// Like `exit`, but with the timeout `limit`.
+    /// Waits up to `limit` until a node exits on its own, and returns its exit code and log output.
     pub async fn exit_within(&mut self, id: u64, limit: Duration) -> Exit {
         let what = format!("node {id} ends");
         let status = eventually(&what, limit, || {

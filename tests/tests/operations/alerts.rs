@@ -1,4 +1,4 @@
-//! Alert rules with a job as their destination.
+//! Tests alert rules whose notifications are delivered as jobs.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,8 @@ async fn set(node: &Node, name: &str, mut rule: Value) {
     node.call("AlertService/SetAlertRule", json!({ "rule": rule })).await;
 }
 
-/// Waits until exactly these rules fire for these subjects.
+/// Waits until the firing alerts are exactly `expected`. Each element is a rule name and the alert's subject, such as a
+/// kind or queue, separated by a space.
 async fn until_firing(node: &Node, expected: &[&str]) {
     let firing = async || {
         let rules = list(&node.call("AlertService/ListAlerts", json!({})).await["rules"]);
@@ -31,7 +32,8 @@ async fn until_firing(node: &Node, expected: &[&str]) {
     eventually(&format!("{expected:?} are firing"), TIMEOUT, firing).await;
 }
 
-/// Runs the notification jobs, and returns each one's rule and status.
+/// Runs the available alert notification jobs, failing them with `error` if it is given. Returns each one's rule name
+/// and alert status, sorted.
 async fn notifications(node: &Node, error: Option<&str>) -> Vec<String> {
     let jobs = node.run("page", error).await;
     let text = |job: &Value, field: &str| job["payload"]["json"][field].as_str().unwrap().to_owned();
@@ -123,7 +125,7 @@ async fn neither_a_failing_notification_nor_a_silenced_rule_fires() {
         .await;
     assert_eq!(notifications(&node, Some("PagerDown")).await, ["failures test"]);
 
-    // The witness is evaluated after the other two rules.
+    // The rule `witness` is evaluated after the other two, so its alert shows that they have been evaluated.
     node.enqueue([json!({ "kind": "report" })]).await;
     until_firing(&node, &["witness report"]).await;
     advance(&server, MINUTE).await;

@@ -1,4 +1,5 @@
-//! Searching by key, debug mode, history quotas, and what depends on the caller's identity.
+//! Tests finding jobs by key, debug mode, history quotas, and how an API key's actions are attributed and limited to
+//! its tenant.
 
 use muster_tests::{Cluster, eventually, muster};
 

@@ -49,7 +49,7 @@ fn list(value: &Value) -> Vec<Value> {
     value.as_array().cloned().unwrap_or_default()
 }
 
-/// The address of a node.
+/// A node that the test calls through the JSON API, identified by its URL.
 struct Node(String);
 
 impl Node {
@@ -84,7 +84,7 @@ impl Node {
             .collect()
     }
 
-    /// Leases the available jobs of a kind to a polling worker of this build.
+    /// Fetches the available jobs of a kind as a polling worker that is labelled with `build`, the version of its code.
     async fn fetch(&self, kind: &str, build: &str) -> Vec<Value> {
         let request = json!({ "kinds": [{ "kind": kind }], "labels": { "muster.build": build }, "name": build, "slots": 100, "wait": "0s" });
         list(&self.call("WorkerService/FetchJobs", request).await["jobs"])
@@ -101,7 +101,8 @@ impl Node {
             .await;
     }
 
-    /// Runs the available jobs of a kind, and returns them.
+    /// Fetches the available jobs of a kind, reports each as succeeded or as failed with the class `error`, and returns
+    /// them.
     async fn run(&self, kind: &str, error: Option<&str>) -> Vec<Value> {
         let jobs = self.fetch(kind, "v1").await;
         for job in &jobs {

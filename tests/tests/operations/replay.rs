@@ -1,10 +1,11 @@
-//! Replays by id and by filter.
+//! Tests replays, which run finished jobs again as new jobs, selected by id or by filter.
 
 use muster_tests::{eventually, muster};
 
 use super::*;
 
-/// Runs `count` jobs one at a time, and returns the ids of the jobs that they replay.
+/// Runs `count` jobs one at a time. Returns for each the id of the original job that it replays, or an empty string if
+/// it is not a replay.
 async fn run_in_order(node: &Node, count: usize) -> Vec<String> {
     let mut originals = Vec::new();
     for _ in 0..count {

@@ -1,4 +1,4 @@
-//! Rollouts with polling workers.
+//! Tests rollouts, which send a share of the jobs to a new worker build, using polling workers.
 
 use muster_tests::{CommandOutput, muster};
 

@@ -2,10 +2,12 @@
 
 use super::*;
 
-/// The interval of the controller. The target wait is the default of 30 seconds.
+/// The interval at which the simulated autoscaler applies the scaling advice. The target for how long jobs wait is the
+/// default of 30 seconds.
 const STEP: Duration = Duration::from_secs(10);
 
-/// Workers with one slot each for the kind `mail`.
+/// A simulated pool of workers for the kind `mail`, with one slot each, whose size follows the cluster's scaling
+/// advice.
 struct Pool {
     server: TestServer,
     node: Node,
@@ -18,7 +20,8 @@ struct Pool {
 }
 
 impl Pool {
-    /// Starts a cluster that has learned the run time from one job, whose statistics are no longer recent.
+    /// Creates an empty pool on a new cluster that has learned `run_time` by running one job. The clock is then
+    /// advanced, so that this job no longer counts as recent activity.
     async fn trained(run_time: Duration) -> Self {
         let (server, node) = start().await;
         node.enqueue([json!({ "kind": "mail" })]).await;
@@ -47,7 +50,7 @@ impl Pool {
         number(&self.node.call("MonitoringService/GetScalingAdvice", request).await["workers"]) as usize
     }
 
-    /// Gives a job to each idle worker of a pool of this size.
+    /// Fetches a job for each idle worker, assuming that the pool has `workers` workers.
     async fn fill(&mut self, workers: usize) {
         let idle = workers.saturating_sub(self.running.len()).min(100);
         if idle > 0 {
@@ -67,7 +70,8 @@ impl Pool {
         }
     }
 
-    /// Follows the advice for one interval, and returns the advised number of workers.
+    /// Sizes the pool as the cluster's scaling advice recommends, runs it for one interval, and returns the advised
+    /// number of workers.
     async fn step(&mut self) -> usize {
         let workers = self.advice().await;
         self.fill(workers).await;

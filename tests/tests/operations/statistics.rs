@@ -1,4 +1,4 @@
-//! Statistics and usage.
+//! Tests job statistics and the metering of usage.
 
 use muster_tests::{Cluster, muster};
 

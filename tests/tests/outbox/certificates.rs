@@ -7,7 +7,8 @@ use muster_tests::{CommandOutput, free_ports, muster};
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 
-/// Creates certificates in the ways that the PostgreSQL manual describes. OpenSSL 3.2 and later need an option for version 1.
+/// A shell script that creates test certificates in the ways that the PostgreSQL manual describes. OpenSSL 3.2 and
+/// later need an option to create X.509 version 1 certificates.
 const CERTIFICATES: &str = r#"
 set -e
 v1=$(openssl req -help 2>&1 | grep -o -e -x509v1 || true)
@@ -68,7 +69,7 @@ impl Server {
         Self { postgres, dir }
     }
 
-    /// Restarts the server with the named certificate and additional settings.
+    /// Restarts PostgreSQL with the named TLS certificate and additional settings.
     async fn present(&mut self, name: &str, settings: &str) {
         self.postgres.crash();
         for (source, target) in [
@@ -84,7 +85,8 @@ impl Server {
         self.postgres.start().await.unwrap();
     }
 
-    /// Returns a URL that reaches the server under any host name. In `query`, `~` stands for the directory of the certificates.
+    /// Returns a PostgreSQL URL that has `host` as its host name but connects to the local test server. In `query`, `~`
+    /// stands for the directory of the certificates.
     fn url(&self, host: &str, query: &str) -> String {
         let query = query.replace('~', self.dir.path().to_str().unwrap());
         format!(
@@ -221,7 +223,8 @@ async fn libpq_parameters_are_accepted_or_named_in_the_error() {
     }
 }
 
-/// Only PostgreSQL 17 and later support direct negotiation, so this test inspects the first message instead.
+/// With `sslnegotiation=direct`, the TLS handshake must offer the ALPN protocol `postgresql`. Only PostgreSQL 17 and
+/// later support direct negotiation, so this test inspects the client's first message instead.
 #[tokio::test]
 async fn direct_negotiation_offers_the_postgresql_protocol() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

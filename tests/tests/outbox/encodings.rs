@@ -1,4 +1,4 @@
-//! Tests rows that PostgreSQL accepts but cannot send to the relay, and error messages that it cannot store.
+//! Tests outbox rows that PostgreSQL accepts but cannot send to the relay, and error messages that it cannot store.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,16 @@ use muster_tests::{eventually, muster};
 
 use crate::harness::{Outbox, WAIT, all_jobs, assert_ordered};
 
-/// Creates a database with an outbox, and returns its URL.
+/// Creates an empty PostgreSQL database with the given character encoding, and returns its URL.
 async fn create_database(outbox: &Outbox, encoding: &str) -> String {
     let create = format!("CREATE DATABASE \"{encoding}\" ENCODING '{encoding}' TEMPLATE template0");
     outbox.sql(&create).await;
     format!("{}?dbname={encoding}", outbox.postgres.url("postgres"))
 }
 
-/// Relays `rows` between two runs of valid rows that share an ordering key. `rows` is an SQL list of (kind, queue,
-/// payload) tuples. Returns the reason and the error of each row that is set aside, keyed by kind.
+/// Inserts `rows` into a new outbox table, between two groups of valid rows that share an ordering key, and runs the
+/// relay. `rows` is an SQL list of (kind, queue, payload) tuples. Returns the reason and the error of each row that the
+/// relay sets aside as failed, keyed by kind.
 async fn relay_around(outbox: &Outbox, encoding: &str, rows: &str) -> BTreeMap<String, String> {
     let url = create_database(outbox, encoding).await;
     let database = Database::parse(&url).unwrap().connect().await.unwrap();

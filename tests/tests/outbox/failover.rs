@@ -1,10 +1,10 @@
-//! Tests that the relay fails over when the primary hangs and its standby is promoted.
+//! Tests that the outbox relay fails over when the PostgreSQL primary hangs and its standby is promoted.
 
 use muster_tests::{eventually, free_ports, muster};
 
 use crate::harness::{Outbox, WAIT, all_jobs, assert_ordered, signal};
 
-/// Processes that are stopped until this value is dropped.
+/// The ids of processes that were frozen with SIGSTOP. Dropping this value resumes them.
 struct Frozen(Vec<u32>);
 
 impl Drop for Frozen {
@@ -25,8 +25,8 @@ async fn relay_fails_over_from_primary_that_accepts_no_new_connections() {
     fail_over("SELECT 0 WHERE false").await;
 }
 
-/// Freezes the primary's postmaster and the processes that the query selects, promotes the standby, and checks that the
-/// relay continues there.
+/// Freezes the PostgreSQL primary's postmaster and the processes that the SQL query `processes` selects, promotes the
+/// standby, and checks that the outbox relay continues there.
 async fn fail_over(processes: &str) {
     let mut outbox = Outbox::start().await;
     let port = free_ports(1)[0];

@@ -1,4 +1,4 @@
-//! Crashes of the relay, the database and the leader.
+//! Tests the outbox during crashes of the relay, the database and the cluster's leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ async fn write_orders(url: String, writer: u32, stop: Arc<AtomicBool>) {
     }
 }
 
-/// Waits until the relay has sent some rows that are committed after this call.
+/// Waits until the outbox relay has sent some rows that are committed after this call.
 async fn progress(outbox: &Outbox) {
     let target = outbox.count("orders").await + 50;
     let relayed = "orders WHERE id NOT IN (SELECT id FROM muster_outbox)";

@@ -1,4 +1,4 @@
-//! The test fixture: a cluster, a database with an outbox, and relays.
+//! The test fixture: a cluster, a database with an outbox table, and the relay processes that turn its rows into jobs.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -25,7 +25,8 @@ impl Outbox {
         Self::start_with(Cluster::prepare(""), &[]).await
     }
 
-    /// Starts a prepared cluster, and a database with these files in its data directory.
+    /// Starts a prepared cluster, and a PostgreSQL server with `files` (names and contents) in its data directory. Then
+    /// creates the outbox tables.
     pub async fn start_with(mut cluster: Cluster, files: &[(&str, &str)]) -> Self {
         cluster.start_all();
         let mut postgres = Postgres::create(&std::env::temp_dir(), free_ports(1)[0]).unwrap();
@@ -52,19 +53,20 @@ impl Outbox {
         self.database.client.query_one(&sql, &[]).await.unwrap().get(0)
     }
 
-    /// Waits until no row that matches the condition is pending.
+    /// Waits until the relay has sent, or set aside as failed, every outbox row that matches the SQL `condition`.
     pub async fn relayed(&self, condition: &str) {
         self.emptied(&format!("muster_outbox WHERE error_reason IS NULL AND {condition}"))
             .await;
     }
 
-    /// Waits until `count` finds no rows.
+    /// Waits until `SELECT count(*) FROM {from}` returns 0.
     pub async fn emptied(&self, from: &str) {
         let is_empty = || async { (self.count(from).await == 0).then_some(()) };
         eventually(&format!("no rows in {from}"), WAIT, is_empty).await;
     }
 
-    /// Inserts jobs of the kind `step`, numbered by their `n` metadata entry and spread over `keys` ordering keys.
+    /// Inserts outbox rows for jobs of the kind `step`, numbered from `first` to `last` in their `n` metadata entry and
+    /// spread over `keys` ordering keys.
     pub async fn insert_ordered(&self, tenant: &str, first: u32, last: u32, keys: u32) {
         self.sql(&format!(
             "INSERT INTO muster_outbox (tenant, kind, ordering_key, options)
@@ -84,7 +86,7 @@ impl Outbox {
         self.relay_to(&self.postgres.url("postgres"), &[])
     }
 
-    /// Starts a relay with a database URL and additional options.
+    /// Starts a `muster outbox relay` process for the database at `url`, with additional command-line options.
     pub fn relay_to(&self, url: &str, options: &[&str]) -> Relay {
         let addresses = self.cluster.addresses().join(",");
         self.spawn_relay(url, options, &[("MUSTER_ADDRESS", &addresses)])
@@ -111,7 +113,7 @@ impl Outbox {
     }
 }
 
-/// A relay process. Dropping it sends SIGKILL.
+/// A `muster outbox relay` process, which turns outbox rows into jobs. Dropping it sends SIGKILL.
 pub struct Relay {
     process: Child,
     port: u16,
@@ -189,7 +191,8 @@ pub async fn all_jobs(client: &Client) -> Vec<JobInfo> {
     }
 }
 
-/// Checks that the cluster runs each key's jobs in the order of their `n` metadata entry, and returns all those numbers, sorted.
+/// Checks that the cluster runs the jobs of each ordering key in the order of their `n` metadata entry, and returns all
+/// those numbers, sorted.
 pub fn assert_ordered(jobs: &[JobInfo]) -> Vec<u32> {
     let mut keys: BTreeMap<_, BTreeMap<u64, u32>> = BTreeMap::new();
     for job in jobs {

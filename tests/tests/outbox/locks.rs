@@ -1,4 +1,4 @@
-//! Tests rows that are locked by an open transaction of the application.
+//! Tests outbox rows that are locked by an open transaction of the application.
 
 use crate::harness::{Outbox, all_jobs, assert_ordered};
 

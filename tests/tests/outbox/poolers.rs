@@ -1,4 +1,4 @@
-//! The relay and the outbox commands behind PgBouncer.
+//! Tests the outbox relay and the other outbox commands behind PgBouncer.
 
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::process::{Child, Command, Stdio};
@@ -48,7 +48,8 @@ impl Pooler {
         Database::parse(&url).unwrap().connect().await.ok()
     }
 
-    /// Occupies `count` server sessions at once, and returns a description of each session's state.
+    /// Occupies `count` of PgBouncer's PostgreSQL sessions at once, and returns each session's process id, settings,
+    /// prepared statements and notification channels.
     async fn sessions(&self, count: usize) -> Vec<String> {
         let state = "SELECT pg_backend_pid(), ARRAY(SELECT name || setting FROM pg_settings ORDER BY name)::text,
             ARRAY(SELECT name FROM pg_prepared_statements)::text, ARRAY(SELECT pg_listening_channels())::text";

@@ -1,4 +1,4 @@
-//! Temporary and permanent errors.
+//! Tests how the outbox relay handles rows that the cluster rejects temporarily or permanently.
 
 use std::collections::BTreeMap;
 
@@ -107,7 +107,8 @@ async fn temporary_errors_delay_one_tenant_and_preserve_its_order() {
         .await;
     let numbers = async |tenant: &str| assert_ordered(&all_jobs(&client.with_tenant(tenant).unwrap()).await);
     assert_eq!(numbers("full").await, [1]);
-    // A definite rejection does not start the 24-hour window.
+    // A definite rejection does not start the 24-hour window within which a row with an unknown outcome can safely be
+    // sent again.
     assert_eq!(outbox.count("muster_outbox WHERE sent_at IS NULL").await, 7_999);
 
     outbox

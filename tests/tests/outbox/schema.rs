@@ -1,4 +1,4 @@
-//! Schema upgrades and retained rows.
+//! Tests upgrades of the outbox schema, and the retention of rows that have been relayed.
 
 use muster_tests::{Cluster, muster};
 

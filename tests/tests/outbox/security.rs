@@ -1,4 +1,4 @@
-//! TLS, passwords, privileges and API keys.
+//! Tests the outbox relay with TLS, passwords, database privileges and API keys.
 
 use muster_tests::{Cluster, eventually, muster};
 
@@ -6,7 +6,7 @@ use crate::harness::{Outbox, WAIT};
 
 const PASSWORD: &str = "correct-horse";
 
-/// The user `relay` needs TLS, a client certificate and a password.
+/// The contents of `pg_hba.conf`: the database user `relay` needs TLS, a client certificate and a password.
 const ACCESS: &str = "host all postgres 127.0.0.1/32 trust
 hostssl all relay 127.0.0.1/32 scram-sha-256 clientcert=verify-ca";
 

@@ -1,5 +1,5 @@
-//! Host names, listen addresses and probes. Names that change their IP address are tested with the deployment files, in
-//! network namespaces (`scripts/test-packages`).
+//! Tests host names, listen addresses and health probes. Names that change their IP address are tested with the
+//! deployment files, in network namespaces (`scripts/test-packages`).
 
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 

@@ -21,8 +21,9 @@ async fn enqueue(client: &Client, count: usize) -> Vec<JobId> {
     ids
 }
 
-/// Waits until a new cluster has activated its feature level on all nodes. State hashes are compared only from then on,
-/// and activation resets the hash, which would erase a difference introduced earlier.
+/// Waits until a new cluster has activated its highest feature level (the set of features that all nodes support) on
+/// all nodes. State hashes are compared only from then on, and activation resets the hash, which would erase a
+/// difference introduced earlier.
 async fn wait_for_hash_comparison(cluster: &mut Cluster, client: &Client) {
     eventually("the level of the new cluster", LONG, || async {
         let info = client.upgrade_info().await.ok()?;

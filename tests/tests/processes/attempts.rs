@@ -118,8 +118,8 @@ async fn job_records_attempt_history_and_cancel_outcome() {
     worker.stop().await;
 }
 
-/// A handler with two steps. The first attempt fails between them, and later attempts fail permanently with the second
-/// step's result.
+/// A job handler with two durable steps, whose results are stored across attempts. The first attempt fails between
+/// them, and later attempts fail permanently with the second step's result.
 async fn in_steps(_: RawPayload, context: Context, charged: Arc<AtomicU32>) -> Result<Bytes, JobError> {
     let charge = async || Ok::<_, JobError>(charged.fetch_add(1, Ordering::Relaxed) + 7);
     let receipt: u32 = context.step("charge", charge).await?;

@@ -12,7 +12,7 @@ async fn with_key(addresses: &str, key: &str, line: &str) -> CommandOutput {
     muster(&words, &[("MUSTER_ADDRESS", addresses), ("MUSTER_KEY", key)]).await
 }
 
-/// Returns the caller, action, tenant, object and rejection reason of each record.
+/// Returns the caller, action, tenant, object and rejection reason of each audit record.
 fn summaries(records: &Value) -> Vec<[&str; 5]> {
     let fields = ["caller", "action", "tenant", "object", "refused"];
     let records = records.as_array().into_iter().flatten();

@@ -15,8 +15,8 @@ use tokio::process::{Child, Command};
 const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_secs(40);
 
-/// Returns a `[backup]` table for the repository at `url`, followed by the settings in `wait_for_more`. Generates the signing
-/// key in `dir` if it does not exist yet.
+/// Returns the `[backup]` table of `cluster.toml` for storing backups at `url`, followed by the settings in `more`.
+/// Generates the signing key in `dir` if it does not exist yet.
 async fn table(dir: &Path, url: &str, more: &str) -> String {
     let key = dir.join("backup.key");
     if !key.exists() {
@@ -306,7 +306,7 @@ async fn restore_reproduces_exact_cluster_state() {
     assert!(matches!(exit.code, Some(3 | 4)), "{exit:?}");
 }
 
-/// Returns whether the repository has a marker for an operation in progress.
+/// Returns whether the backup location under `dir` contains the marker of an operation in progress, such as a backup.
 fn running(dir: &Path) -> bool {
     let Ok(clusters) = std::fs::read_dir(dir.join("backups")) else {
         return false;
@@ -441,7 +441,7 @@ impl Moto {
         ]
     }
 
-    /// Creates a bucket with a PUT request.
+    /// Creates an S3 bucket with a PUT request.
     async fn bucket(&self, name: &str) {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
         let host = self.endpoint.trim_start_matches("http://");

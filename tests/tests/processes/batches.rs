@@ -19,7 +19,7 @@ fn job(kind: &str, payload: impl Into<Bytes>) -> NewJob {
     NewJob::raw(RawJob::new(kind, payload), Enqueue::new()).unwrap()
 }
 
-/// Returns the sorted kinds of the jobs that a command lists.
+/// Runs a `muster` command that lists jobs, and returns their kinds, sorted.
 async fn kinds(cluster: &Cluster, line: &str) -> Vec<String> {
     let jobs = cluster.muster(&format!("{line} -o json")).await.json();
     let mut kinds: Vec<_> = jobs

@@ -1,4 +1,4 @@
-//! Tests the output and exit codes of commands.
+//! Tests the output and exit codes of `muster` commands.
 
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 

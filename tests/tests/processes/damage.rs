@@ -1,4 +1,5 @@
-//! Tests that corrupt data directories are detected and refilled without data loss.
+//! Tests that a node detects a corrupt data directory and refills it (repairs it with data from its peers) without data
+//! loss.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 

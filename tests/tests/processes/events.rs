@@ -1,4 +1,4 @@
-//! Tests events.
+//! Tests that a published event triggers event rules and unblocks waiting jobs once, even across a leader failure.
 
 use std::time::Duration;
 

@@ -72,7 +72,8 @@ async fn copies_of_an_event_stay_within_the_memory_limit() {
     let address = cluster.address(cluster.leader().await);
     let call = |rpc, message| call_json(&address, rpc, message);
     cluster.muster("tenant create other").await.assert_success();
-    // The waiting jobs are enqueued first, so the total size of the event's copies is known only in `apply`.
+    // The waiting jobs are enqueued first, so the total size of the event's copies is known only when the state machine
+    // applies the event.
     let waiting =
         |key| json!({ "jobs": vec![json!({ "kind": "report", "waitFor": { "name": "rates", "key": key } }); 700] });
     let event = |key, bytes| json!({ "name": "rates", "key": key, "payload": { "json": "x".repeat(bytes) } });

@@ -65,7 +65,7 @@ impl Load {
         }
     }
 
-    /// Waits until more than 50 further calls have been acknowledged, which shows that the cluster is available.
+    /// Waits until more than 50 further enqueues have been acknowledged, which shows that the cluster is available.
     async fn wait_for_progress(&self) {
         let before = self.acknowledged.load(Ordering::Relaxed);
         eventually("calls are acknowledged", LONG, || async {

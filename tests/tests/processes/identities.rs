@@ -60,7 +60,8 @@ async fn admin_init_creates_key_that_manages_other_keys() {
     );
 }
 
-/// Runs a command as a user whose contexts are stored in the configuration directory `home`.
+/// Runs a `muster` command as a user whose contexts (saved connection settings) are stored in the configuration
+/// directory `home`.
 async fn with_config_home(home: &str, line: &str) -> CommandOutput {
     muster(&line.split(' ').collect::<Vec<_>>(), &[("XDG_CONFIG_HOME", home)]).await
 }

@@ -11,7 +11,7 @@ use muster_tests::machine::{is_installed, is_root};
 use muster_tests::{binary, eventually};
 
 const LONG: Duration = Duration::from_secs(40);
-/// The machine that runs no node, and is used for client and operator commands.
+/// The number of the simulated machine that runs no node, and is used for client and operator commands.
 const CLIENT_MACHINE: usize = 5;
 
 fn missing_requirement() -> Option<&'static str> {
@@ -31,7 +31,7 @@ fn ip(arguments: &str) -> bool {
 struct Machines {
     dir: tempfile::TempDir,
     nodes: Vec<Child>,
-    /// The API key for commands. Initially empty.
+    /// The API key with which `muster` commands run on all machines. Empty until the test has created one.
     key: String,
 }
 

@@ -14,24 +14,26 @@ use muster_tests::{BackgroundWorker, Cluster, binary, free_ports, muster};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
-/// The maximum run time of a code block.
+/// The maximum run time of one code block from the manual.
 const LIMIT: Duration = Duration::from_secs(40);
-/// The marker in the comment above a block that must be skipped. The reason follows the marker.
+/// The marker in the HTML comment above a code block of the manual that tells this test to skip the block. The reason
+/// follows the marker.
 const NOT_RUN: &str = "not run:";
-/// The marker in the comment above a block that introduces its setup commands.
+/// The marker in the HTML comment above a code block of the manual that introduces setup commands to run before the
+/// block.
 const BEFORE: &str = "before:";
 
-/// The node address that the manual uses.
+/// The node address in the manual's examples, which this test replaces with that of a real node.
 const NODE: &str = "127.0.0.1:7001";
 
-/// Lines of a page, each with its line number.
+/// Lines of a Markdown page of the manual, each with its line number.
 type Lines<'p> = Vec<(usize, &'p str)>;
 
-/// A code block that runs `muster`, or calls a node with `curl`.
+/// A code block in the manual that runs `muster`, or calls a node with `curl`.
 struct Block<'p> {
-    /// The HTML comment above the block.
+    /// The HTML comment above the code block, which can mark it as skipped or contain setup commands.
     comment: Lines<'p>,
-    /// The line number of the opening fence.
+    /// The line number of the code block's opening fence in its Markdown page.
     line: usize,
     code: Lines<'p>,
 }
@@ -99,8 +101,8 @@ fn blocks(page: &str) -> Vec<Block<'_>> {
 }
 
 impl Block<'_> {
-    /// Returns the text that follows the marker `words` in the block's comment, or `None` if the comment does not start
-    /// with that marker.
+    /// Returns the text that follows the marker `words`, such as `not run:`, in the HTML comment above the code block.
+    /// Returns `None` if the comment does not start with that marker.
     fn directive(&self, words: &str) -> Option<Lines<'_>> {
         let (number, first) = self.comment.first()?;
         let rest = first.strip_prefix("<!--")?.trim_start().strip_prefix(words)?;
@@ -112,13 +114,14 @@ impl Block<'_> {
         )
     }
 
-    /// Returns whether the block shows output. In such a block, the commands start with `$`.
+    /// Returns whether the code block shows expected output as well as commands. In such a block, the commands start
+    /// with `$`.
     fn has_output(&self) -> bool {
         self.code.iter().any(|(_, line)| line.starts_with("$ "))
     }
 
-    /// Converts the block into a shell script. Each command keeps its line number, so that the shell's error messages
-    /// refer to the page.
+    /// Converts the code block and its setup commands into a shell script. Each command keeps its line number, so that
+    /// the shell's error messages refer to the manual's page.
     fn script(&self) -> String {
         let mut lines = vec![String::new(); self.code.last().map_or(0, |(number, _)| *number)];
         // Redirect the output of the setup commands to standard error, so that it does not count as the block's output.
@@ -144,7 +147,8 @@ impl Block<'_> {
         lines.join("\n")
     }
 
-    /// Returns the output lines that the page shows but that the commands did not print in that order.
+    /// Returns the output lines that the manual shows in this code block but that its commands did not print in that
+    /// order.
     fn missing(&self, printed: &str) -> Vec<String> {
         let printed: Vec<_> = printed.lines().map(stable_columns).collect();
         let (mut after, mut missing) = (0, Vec::new());
@@ -180,8 +184,8 @@ fn stable_columns(line: &str) -> Vec<&str> {
     }
 }
 
-/// Starts a worker for every kind that the pages enqueue. The payload `"fail"` makes a job fail permanently, and
-/// `"hold"` keeps it running until it is cancelled.
+/// Starts a worker for every job kind that the manual's examples enqueue. The payload `"fail"` makes a job fail
+/// permanently, and `"hold"` keeps it running until it is cancelled.
 fn worker(client: &Client, pages: &[(String, String)]) -> BackgroundWorker {
     let after = |text: &str| text.split_whitespace().next().unwrap_or_default().to_owned();
     let text = pages
@@ -207,7 +211,8 @@ fn worker(client: &Client, pages: &[(String, String)]) -> BackgroundWorker {
     BackgroundWorker::run(builder.build().unwrap())
 }
 
-/// Runs a block in `dir`. Returns a description of the problem if a command fails or expected output is missing.
+/// Runs a code block from the manual in `dir`. Returns a description of the problem if a command fails or expected
+/// output is missing.
 async fn run(block: &Block<'_>, page: &str, dir: &Path, addresses: &str) -> Result<(), String> {
     let file = dir.join(page.replace('/', "-"));
     let first = addresses.split(',').next().unwrap();
@@ -240,7 +245,7 @@ async fn run(block: &Block<'_>, page: &str, dir: &Path, addresses: &str) -> Resu
     Err(format!("not printed: {missing:#?}\nprinted:\n{printed}\n{stderr}"))
 }
 
-/// Runs the blocks against a worker and a three-node cluster that writes backups to a local directory.
+/// Runs the manual's code blocks against a worker and a three-node cluster that writes backups to a local directory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn manual_commands_work_as_documented() {
     let dir = tempfile::Builder::new().prefix("muster-manual-").tempdir().unwrap();

@@ -12,7 +12,8 @@ use rand::{Rng, SeedableRng};
 use serde_json::Value;
 
 const LONG: Duration = Duration::from_secs(40);
-/// The exit code of a node that the cluster has rejected.
+/// The exit code of a node that the cluster has rejected, for example because it was removed or has an invalid join
+/// token.
 const REJECTED: Option<i32> = Some(4);
 
 fn job(kind: &str) -> RawJob {
@@ -65,7 +66,8 @@ async fn add(cluster: &mut Cluster, id: u64) {
     join(cluster, id).await;
 }
 
-/// Adds a node that has already been prepared, and waits until it is a voter.
+/// Adds a node whose configuration file already exists to the cluster with `muster cluster add`, and waits until it is
+/// a voter.
 async fn join(cluster: &mut Cluster, id: u64) {
     let line = format!("cluster add {id} --api {} --peer {}", cluster.api(id), cluster.peer(id));
     let adding = cluster.begin(&line);
@@ -187,7 +189,8 @@ async fn refilling_node_learns_of_removal_from_unconfigured_peers() {
     })
     .await;
     cluster.kill(4);
-    // Simulate a node that stopped during a refill, after its data was moved aside but before any new data arrived.
+    // Simulate a node that stopped while it was being repaired from its peers, after its data was moved aside but
+    // before any new data arrived.
     let options = StoreOptions::new(cluster.data(4));
     drop(DamagedStore::open(options).unwrap().empty().unwrap());
     cluster.muster("cluster remove 4").await.assert_success();

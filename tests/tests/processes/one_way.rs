@@ -1,4 +1,4 @@
-//! Tests permanent one-way link failures.
+//! Tests that the cluster stays available when network links between nodes fail permanently in one direction.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 

@@ -1,4 +1,4 @@
-//! Tests ordering keys.
+//! Tests that jobs with the same ordering key run in order, across node failures.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 

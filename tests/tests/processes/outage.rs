@@ -1,4 +1,4 @@
-//! Tests that a cluster outage is not charged to jobs or workers.
+//! Tests that a cluster outage does not expire leases or count as extra crashes of running jobs.
 
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 

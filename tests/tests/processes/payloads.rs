@@ -1,4 +1,4 @@
-//! Tests payloads that are too large for the log.
+//! Tests payloads that are too large for the Raft log and are kept in object storage.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 

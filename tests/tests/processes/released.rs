@@ -12,7 +12,8 @@ use std::process::Command;
 use muster_tests::{Cluster, muster};
 use serde_json::Value;
 
-/// The fields of a list row that are compared. The remaining fields count current activity, and change over time.
+/// The fields of a listed tenant, queue, kind, limit or held ordering key that must match what an earlier release
+/// recorded. The remaining fields count current activity, and change over time.
 const SETTINGS: [&str; 14] = [
     "name",
     "names",
@@ -30,7 +31,8 @@ const SETTINGS: [&str; 14] = [
     "ordering_key",
 ];
 
-/// Unpacks a release's data into the directory of a prepared cluster, and returns the path of the unpacked data.
+/// Unpacks the data directories and backup that an earlier release wrote into the directory of a prepared cluster, and
+/// returns the path of the unpacked data.
 fn unpack(release: &str, cluster: &Cluster) -> PathBuf {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("released/{release}.tar.gz"));
     let into = cluster.path().join("released");
@@ -76,7 +78,8 @@ fn by_id(jobs: &Value) -> BTreeMap<&str, &Value> {
     jobs.map(|job| (job["id"].as_str().unwrap(), job)).collect()
 }
 
-/// Compares the cluster's responses with those that the release recorded when it wrote the data.
+/// Compares the cluster's jobs and settings with the command output that an earlier release recorded when it wrote the
+/// data.
 async fn compare(cluster: &Cluster, recorded: &Value) {
     let mut listed = Vec::new();
     for tenant in ["shop", "docs"] {
@@ -150,8 +153,8 @@ async fn release_0_1_data_opens_after_clean_shutdown() {
     opens("0.1", "stopped").await;
 }
 
-/// Much of the log has yet to be replayed. The replay must grant the same leases at the same log positions, or finished
-/// jobs would run again.
+/// Opens the data of release 0.1 nodes that were killed, so much of the log has yet to be replayed. The replay must
+/// grant the same leases at the same log positions, or finished jobs would run again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn release_0_1_data_opens_after_kill() {
     opens("0.1", "killed").await;

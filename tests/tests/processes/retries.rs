@@ -23,7 +23,7 @@ struct Fixture {
 
 #[derive(Default)]
 struct Log {
-    /// The names of the jobs that fail permanently.
+    /// The names of the jobs that the test's worker fails permanently.
     failing: BTreeSet<String>,
     ran: Vec<String>,
 }
@@ -57,7 +57,7 @@ impl Fixture {
         self.log.lock().unwrap().failing = names.split_whitespace().map(str::to_owned).collect();
     }
 
-    /// Runs a command and returns its JSON output.
+    /// Runs a `muster` command and returns its JSON output.
     async fn json(&self, line: &str) -> Value {
         self.cluster
             .muster(&format!("{line} --timeout 1m -o json"))

@@ -1,4 +1,5 @@
-//! Tests that each tick fires once, even if the leader fails at that moment.
+//! Tests that each tick (scheduled time) of a schedule creates exactly one job, even if the leader fails at that
+//! moment.
 
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 

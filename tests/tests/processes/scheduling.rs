@@ -1,4 +1,4 @@
-//! Tests paused kinds, priority changes, labels, slots, queue weights and guarantees.
+//! Tests paused kinds, priority changes, worker labels, multi-slot jobs, queue weights and guaranteed slots.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
@@ -157,8 +157,8 @@ async fn check_queue_weights(cluster: &Cluster, jobs: &[String]) {
     assert_eq!(listed[1]["weight"], serde_json::Value::Null);
 }
 
-/// Guarantees one slot to a tenant with a low weight. Enqueues a job for another tenant and then one for this tenant,
-/// and returns both ids.
+/// Guarantees one worker slot to a tenant with a low weight. Enqueues a job for another tenant and then one for this
+/// tenant, and returns both ids.
 async fn set_slot_guarantee(cluster: &Cluster, client: &Client) -> (String, String) {
     let created = cluster
         .muster("tenant create sure --weight 1 --guaranteed-slots 1")
@@ -185,8 +185,8 @@ async fn set_slot_guarantee(cluster: &Cluster, client: &Client) -> (String, Stri
     (enqueue("other").await, enqueue("sure").await)
 }
 
-/// Checks that the tenant with the guarantee starts first, and that `job explain` gives this as the reason why the
-/// other tenant's job waits.
+/// Checks that the job of the tenant with a guaranteed worker slot starts first, and that `job explain` gives this as
+/// the reason why the other tenant's job waits.
 async fn check_slot_guarantee(cluster: &Cluster, other: &str, guaranteed: &str) {
     let mut worker = worker(cluster, "*", "call").await;
     let explain = format!("job explain {other} --tenant other");
@@ -218,8 +218,8 @@ async fn check_slot_guarantee(cluster: &Cluster, other: &str, guaranteed: &str) 
     assert_eq!(unset["guaranteed_slots"], 0);
 }
 
-/// The matching jobs span more than one page. A running job's worker is notified of the cancellation, but can still
-/// report success.
+/// Cancels jobs by a filter whose matches span more than one page. A running job's worker is notified of the
+/// cancellation, but can still report success.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jobs_are_cancelled_by_filter() {
     const MANY: usize = 1_100;

@@ -8,7 +8,8 @@ use muster_client::{Client, Enqueue, JobId, JobState, ListJobs, RawJob};
 use muster_tests::{Cluster, eventually};
 
 const LONG: Duration = Duration::from_secs(40);
-/// How long the test samples responses. The period extends from before the leader is frozen until after it resumes.
+/// How long the test samples the nodes' stale reads. The period extends from before the leader is frozen until after it
+/// resumes.
 const SAMPLING_PERIOD: Duration = Duration::from_secs(7);
 
 fn job() -> RawJob {
@@ -95,8 +96,8 @@ async fn stale_reads_work_without_leader() {
         .assert_failure(&["NOT_DONE"]);
 }
 
-/// Checks each response against the acknowledged jobs: it must include every job that was acknowledged longer ago than
-/// its reported age.
+/// Checks each stale read against the acknowledged jobs: it must include every job that was acknowledged longer ago
+/// than the age that the read reports.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stale_read_is_never_older_than_reported() {
     let cluster = Cluster::start().await;

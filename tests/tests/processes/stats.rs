@@ -73,7 +73,7 @@ async fn all_nodes_report_same_counts_even_after_restart() {
         .assert_failure(&["nobody"]);
 }
 
-/// Reads the output of `top` until it contains `words`.
+/// Reads the output of a `muster top` process until it contains `words`.
 async fn wait_for_output(top: &mut Child, words: &str) {
     let mut seen = String::new();
     let output = top.stdout.as_mut().unwrap();

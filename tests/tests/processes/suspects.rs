@@ -1,4 +1,5 @@
-//! Tests how the cluster charges crashes to suspects, through the JSON API.
+//! Tests, through the JSON API, when a crash counts against a suspect: a job that was running when a worker was lost,
+//! and may have caused the crash.
 
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 

@@ -34,7 +34,7 @@ async fn set_rule(cluster: &Cluster, rule: Value) {
     assert_eq!(response, json!({}));
 }
 
-/// Returns the value of a series in a scrape.
+/// Returns the value of a time series in the Prometheus metrics text `scrape`.
 fn value(scrape: &str, series: &str) -> Option<f64> {
     let mut lines = scrape.lines();
     lines.find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())

@@ -26,7 +26,8 @@ impl Job for Task {
     type Output = ();
 }
 
-/// Returns 2130-01-01T00:00:00Z, which is far ahead of the timestamps in the ids that clients generate.
+/// Returns the time at which the test server's clock starts, 2130-01-01T00:00:00Z. It is far ahead of the timestamps in
+/// the ids that clients generate.
 fn start_time() -> SystemTime {
     UNIX_EPOCH + 58_439 * DAY
 }

@@ -1,4 +1,4 @@
-//! Tests unique jobs.
+//! Tests unique keys, which only one job of a kind can hold at a time, and their conflict policies.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 

@@ -1,4 +1,5 @@
-//! Tests a rolling upgrade under load, followed by raising the feature level.
+//! Tests a rolling upgrade under load, followed by raising the feature level, which enables new features once all nodes
+//! support them.
 //!
 //! The older version is the current binary restricted by `--level-max`. All level-dependent behaviour checks the
 //! replicated level, so it runs the same code paths as its predecessor.
@@ -43,7 +44,7 @@ impl Load {
         Self { stopped, done, callers }
     }
 
-    /// Waits until `more` additional calls have succeeded.
+    /// Waits until `more` additional enqueues have succeeded.
     async fn wait_for_calls(&self, more: usize) {
         let target = self.done.load(Ordering::Relaxed) + more;
         eventually("calls go on", LONG, || async {

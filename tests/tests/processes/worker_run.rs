@@ -14,8 +14,8 @@ use muster_tests::{Cluster, Running, eventually};
 
 const LONG: Duration = Duration::from_mins(1);
 
-/// A job script whose payload selects its behaviour. `hang` starts a child process and writes its PID to a file named
-/// after the job.
+/// A shell script for `muster worker run`, whose behaviour is selected by the job's payload. `hang` starts a child
+/// process and writes its PID to a file named after the job.
 const SCRIPT: &str = r#"
 payload=$(cat)
 case $payload in

@@ -1,4 +1,4 @@
-//! Tests workflows.
+//! Tests running, retrying and cancelling workflows, which are dependency graphs of jobs.
 
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 
@@ -34,7 +34,7 @@ kind = "load"
 after = ["check:failed"]
 "#;
 
-/// Returns the name and state of each step, with parents before their children.
+/// Returns the name and state of each job in a workflow, with dependencies before the jobs that wait for them.
 fn states(workflow: &WorkflowInfo) -> Vec<(&str, JobState)> {
     let members = workflow.members.iter();
     members.map(|job| (job.name.as_str(), job.state.unwrap())).collect()

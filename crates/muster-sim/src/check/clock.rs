@@ -1,13 +1,14 @@
-//! Relates the log's replicated time to the recording clock.
+//! Decides whether a timer is overdue, by relating the timestamps of log entries (replicated time) to the clock of the
+//! test that recorded them.
 
 use crate::facts::{Entry, Facts};
 
-/// The maximum time, in microseconds, that a gap between two entries counts towards the slack. Faults can stall the log
-/// for longer than any slack.
+/// The maximum time, in microseconds, that one gap between log entries counts towards a timer's lateness. Faults can
+/// stall the log for longer than any permitted lateness.
 const PAUSE_MAX: u64 = 5_000_000;
 
-/// The replicated time of each entry, which never decreases, paired with the recorded time at which the entry was first
-/// applied.
+/// Decides whether timers in a test run fired too late. It pairs each log entry's timestamp, which never decreases,
+/// with the time on the test's clock at which the entry was first applied.
 pub(super) struct Clock {
     times: Vec<(u64, u64)>,
     /// How late a timer may fire, in microseconds.
@@ -25,15 +26,16 @@ impl Clock {
         }
     }
 
-    /// Returns whether, at `entry`, replicated time had been at or past `instant` for longer than the slack. The slack
-    /// is needed because timers fire through an entry of their own, and there are no entries without a leader. The
-    /// duration is measured with the recording clock, because replicated time jumps with the leaders' clocks.
+    /// Returns whether a timer for the log time `instant` should have fired before `entry`, because it has been due for
+    /// longer than the permitted lateness. Some lateness is permitted because timers fire through a log entry of their
+    /// own, and there are no entries without a leader. It is measured with the test's clock, because log time jumps
+    /// with the leaders' clocks.
     pub(super) fn is_overdue(&self, instant: u64, entry: &Entry) -> bool {
         self.is_overdue_at(instant, entry.at)
     }
 
-    /// Returns the replicated time of the first entry that is more than the slack past `instant`. A timer for `instant`
-    /// has fired by then.
+    /// Returns the log time by which a timer for `instant` must have fired: that of the first entry that is later than
+    /// `instant` by more than the permitted lateness.
     pub(super) fn after_slack(&self, instant: u64) -> u64 {
         let first = self.times.partition_point(|(time, _)| *time < instant);
         let mut waited = 0;
@@ -44,7 +46,8 @@ impl Clock {
         late.map_or(u64::MAX, |pair| pair[1].0)
     }
 
-    /// Returns whether, at the last entry, replicated time had been at or past `instant` for longer than the slack.
+    /// Returns whether a timer for the log time `instant` should have fired by the last log entry, allowing for the
+    /// permitted lateness.
     pub(super) fn is_overdue_at_end(&self, instant: u64) -> bool {
         let last = self.times.iter().map(|(_, at)| *at).max();
         last.is_some_and(|last| self.is_overdue_at(instant, last))

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use crate::facts::{Facts, Fast};
 use crate::history::{Effect, Id, JobState};
 
-/// The replicated time at which each job's deadline passes.
+/// The log time at which each job's deadline passes, as a checker reconstructs it from the recorded log.
 #[derive(Default)]
 pub(super) struct Deadlines(HashMap<Id, u64, Fast>);
 

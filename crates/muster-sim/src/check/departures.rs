@@ -7,12 +7,13 @@ use std::collections::{HashMap, HashSet};
 use crate::facts::{Facts, Fast};
 use crate::history::{AcceptedJob, Effect, Id, JobState, Keep, Name, Purge};
 
-/// A placeholder for a log index that the run did not reach.
+/// A placeholder for a log index that the test run did not reach.
 const NEVER: u64 = u64::MAX;
 /// The shortest retention of a job in debug mode, in milliseconds.
 const DEBUG_RETENTION: u64 = 7 * 24 * 3_600_000;
 
-/// A finished job, and the log indexes at which it leaves the history.
+/// A finished job, and the range of log indexes within which retention or a purge should remove it from the job
+/// history.
 pub(super) struct Departure<'f> {
     pub(super) job: &'f AcceptedJob,
     pub(super) state: JobState,
@@ -25,7 +26,7 @@ pub(super) struct Departure<'f> {
     blocks_order: bool,
 }
 
-/// The jobs that may be missing by the end of the log.
+/// The finished jobs that retention or a purge may have removed from the job history by the end of a test run.
 pub(super) struct Departures<'f>(pub(super) HashMap<Id, Departure<'f>, Fast>);
 
 impl<'f> Departures<'f> {
@@ -85,8 +86,8 @@ impl<'f> Departures<'f> {
                     Effect::Released { job } => {
                         let Some(own) = ended.get_mut(job) else { continue };
                         own.blocks_order = false;
-                        // There is no `must` index, because a node updates the row's removal time only at its next
-                        // checkpoint.
+                        // Only the earliest removal is known, because a node updates the row's removal time only at its
+                        // next checkpoint.
                         own.may = own.time(&rules).map_or(NEVER, |time| index_at(entry.now + time));
                     }
                     Effect::Purged(purge) => {
@@ -101,7 +102,7 @@ impl<'f> Departures<'f> {
         Self(ended)
     }
 
-    /// Returns whether the job may be missing by the end of the log.
+    /// Returns whether retention or a purge may have removed the job from the job history by the end of the test run.
     pub(super) fn may_be_missing(&self, job: Id) -> bool {
         self.0.contains_key(&job)
     }

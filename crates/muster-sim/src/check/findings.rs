@@ -1,4 +1,4 @@
-//! The results of a checker.
+//! The results of an invariant checker.
 
 use serde::Serialize;
 
@@ -13,11 +13,12 @@ const STORED_VIOLATIONS_MAX: usize = 20;
 pub struct Violation {
     /// A description of the violation.
     pub text: String,
-    /// The line numbers of the records that show the violation.
+    /// The line numbers, in the test run's history file, of the records that show the violation.
     pub lines: Vec<Line>,
 }
 
-/// Collects the results of one checker.
+/// Collects the results of one invariant checker: the violations that it finds and the number of items that it
+/// examines.
 #[derive(Default)]
 pub struct Findings {
     judged: u64,
@@ -44,7 +45,7 @@ impl Findings {
         }
     }
 
-    /// Records that the history lacks the data for this checker, or for a part of it.
+    /// Records that the test run did not record the data that this checker, or a part of it, needs.
     pub fn skip(&mut self, why: &'static str) {
         self.not_judged = Some(why);
     }
@@ -54,7 +55,7 @@ impl Findings {
         self.note = Some(text);
     }
 
-    /// Returns true if nodes recorded the effects of entries. Otherwise marks the check as skipped.
+    /// Returns true if the nodes recorded what each log entry did. Otherwise marks the check as skipped.
     pub fn needs_server(&mut self, facts: &Facts) -> bool {
         let has_effects = facts.entries.values().any(|entry| !entry.effects.is_empty());
         if !has_effects {
@@ -63,7 +64,7 @@ impl Findings {
         has_effects
     }
 
-    /// Returns true if the final scan is complete. Otherwise marks the check as skipped.
+    /// Returns true if the test run ended with a complete scan of all jobs. Otherwise marks the check as skipped.
     pub fn needs_scan(&mut self, facts: &Facts) -> bool {
         if !facts.last.complete() {
             self.skip("no complete last scan");
@@ -84,14 +85,14 @@ impl Findings {
     }
 }
 
-/// The result of one checker for one history.
+/// The result of one invariant checker for one recorded test run.
 #[derive(Clone, Debug, Serialize)]
 pub struct Verdict {
-    /// The id of the invariant.
+    /// The id of the invariant, such as `I1`.
     pub id: &'static str,
     /// A short statement of the invariant.
     pub title: &'static str,
-    /// The number of items examined.
+    /// The number of items, such as jobs or calls, that the checker examined.
     pub judged: u64,
     /// The total number of violations.
     pub total: u64,

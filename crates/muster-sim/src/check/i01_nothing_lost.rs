@@ -1,5 +1,6 @@
-//! I1: every acknowledged job appears exactly once in the final scan, with its tenant. The log check also requires the
-//! job to be in the applied log, and every accepted job to be in the final scan. I22 covers jobs that may have expired.
+//! I1: every acknowledged job appears exactly once, with its tenant, in the scan of all jobs at the end of a test run.
+//! If the log was recorded, the job must also be in the log, and every job in the log must be in the scan. The
+//! retention checker (I22) covers jobs that may have been removed from the job history.
 
 use crate::check::Findings;
 use crate::check::departures::Departures;

@@ -12,8 +12,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     check_atomic_calls(facts, findings);
 }
 
-/// Checks that no atomic call was partly accepted, according to both the responses and the log. The log check excludes
-/// jobs with an idempotency key, because such a job may resolve to an existing one.
+/// Checks that no all-or-nothing enqueue was partly accepted, according to both the responses and the log. The log
+/// check excludes jobs with an idempotency key, because such a job may resolve to an existing one.
 fn check_atomic_calls(facts: &Facts, findings: &mut Findings) {
     let mut accepted = vec![false; facts.jobs()];
     for entry in facts.entries.values() {
@@ -46,8 +46,8 @@ fn check_atomic_calls(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Returns the jobs that a tick, a batch, an event, a parent, a cancellation, an alert, a replay or a bulk retry
-/// created. Other checkers verify that these jobs should have been created.
+/// Returns the jobs that the cluster created itself, for a schedule, a batch, an event, a parent, a cancellation, an
+/// alert, a replay or a bulk retry. Other checkers verify that these jobs should have been created.
 fn internally_created(facts: &Facts) -> HashSet<Id, Fast> {
     let mut created = HashSet::default();
     let kinds = [

@@ -1,4 +1,5 @@
-//! I3: one id or idempotency key creates one job, regardless of retries. Checked externally.
+//! I3: one id or idempotency key creates one job, regardless of retries. Checked against the responses to clients and
+//! the final scan of all jobs.
 
 use std::collections::HashMap;
 

@@ -1,5 +1,5 @@
-//! I5: every accepted job is live or finished, and all counters equal a recount. Checked against the final scan and
-//! against the counts that nodes recorded.
+//! I5: every accepted job is live or finished, and the job counts of all tenants and queues equal a recount. Checked
+//! against the final scan of all jobs and against the counts that nodes recorded.
 
 use std::collections::BTreeMap;
 

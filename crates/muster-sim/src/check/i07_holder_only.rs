@@ -1,6 +1,6 @@
-//! I7: only the holder of the active lease can report. Externally, a job succeeds at most once, and a report first sent
-//! after a later attempt started is never accepted. In the log, the lease must be active, and the worker must receive
-//! the logged decision.
+//! I7: only the holder of a job's active lease can report the outcome of an attempt. As seen by workers, a job succeeds
+//! at most once, and a report first sent after a later attempt started is never accepted. In the log, the lease must be
+//! active, and the worker must receive the logged decision.
 
 use std::collections::{HashMap, HashSet};
 
@@ -58,10 +58,11 @@ fn check_externally(facts: &Facts, attempts: &[&Attempt], findings: &mut Finding
     }
 }
 
-/// The time in milliseconds within which a retried report must be recognised. The documented guarantee is one minute.
+/// The time in milliseconds within which the cluster must recognise a worker's resent report as a duplicate. The
+/// documented guarantee is one minute.
 const REPORT_RETRY_WINDOW: u64 = 30_000;
 
-/// The lease state of one job.
+/// The lease state of one job, as the checker reconstructs it from the log.
 #[derive(Default)]
 struct Lease {
     /// The fencing token of the active lease.
@@ -118,9 +119,9 @@ fn check_against_log(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Checks the responses to reports against the log. An "accepted" response requires an entry that accepted the report,
-/// and a "lease lost" response requires that there is none. The second rule covers only a job's last accepted report,
-/// because the job does not remember earlier ones.
+/// Checks the responses that workers received to their attempt reports against the log. An "accepted" response requires
+/// an entry that accepted the report, and a "lease lost" response requires that there is none. The second rule covers
+/// only a job's last accepted report, because the job does not remember earlier ones.
 fn check_responses(facts: &Facts, findings: &mut Findings) {
     if facts.entries.is_empty() {
         return;
@@ -188,7 +189,7 @@ mod tests {
         );
     }
 
-    /// Adds a "lease lost" response to A's report, which the log accepted.
+    /// Adds a "lease lost" response to the report for job `A`, although the log accepted that report.
     fn add_lease_lost_response(history: &mut Vec<Record>) {
         history.push(Record::Answered(Answered {
             at: 60_000,

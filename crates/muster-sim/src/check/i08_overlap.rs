@@ -1,5 +1,5 @@
-//! I8: two attempts of a job overlap only if the earlier one lost its lease, and a fenced resource is used in token
-//! order. Checked externally.
+//! I8: two attempts of a job overlap only if the earlier one lost its lease, and an external resource accepts writes
+//! only in the order of their fencing tokens. Checked against what the workers recorded.
 
 use crate::check::{Findings, order};
 use crate::facts::Facts;

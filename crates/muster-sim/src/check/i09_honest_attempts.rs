@@ -12,7 +12,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     check_against_log(facts, findings);
 }
 
-/// What workers observed of a job: the number of accepted failure reports, and whether a handler failed permanently.
+/// The failures of one job as its workers saw them: the number of accepted failure reports, and whether a handler
+/// failed permanently.
 #[derive(Clone, Copy, Default)]
 struct Observed {
     failures: u32,
@@ -106,7 +107,7 @@ fn check_row(row: &ScannedJob, observed: Observed, has_deadline: bool) -> Result
     Ok(())
 }
 
-/// A job's counters, recomputed from the log.
+/// A job's failure and crash counts, recomputed from the log.
 struct Counters {
     limits: Box<AcceptedJob>,
     failures: u32,

@@ -1,5 +1,5 @@
-//! I11: a unique key has one holder. One more job can wait for it on request or behind a replay, and does not start before
-//! the key is free. Checked against the log after each entry.
+//! I11: only one job holds a unique key at a time. One more job can wait for the key if its conflict policy allows that
+//! or the holder is a replay, and it does not start before the key is free. Checked against the log after each entry.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -7,7 +7,7 @@ use crate::check::Findings;
 use crate::facts::{Facts, Fast};
 use crate::history::{Effect, Id, JobState, Name, OnConflict, Unique, Until};
 
-/// Tenant, kind and key.
+/// A unique key with its scope: tenant, kind and key.
 type Key<'a> = (&'a Name, &'a Name, &'a Name);
 
 /// A job that holds a unique key or is waiting for it.
@@ -19,7 +19,7 @@ struct Claim<'a> {
     state: JobState,
     superseded: bool,
     is_replay: bool,
-    /// Whether a replay held the key when the job was accepted.
+    /// Whether a replay (a rerun of a finished job) held the unique key when this job was accepted.
     follows_replay: bool,
 }
 
@@ -115,7 +115,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 mod tests {
     use crate::check::by_hand::*;
 
-    /// Adds a key holder that enters `state`, followed by the conflicting jobs in `others`.
+    /// Adds log entries to a test history in which a job with a unique key enters `state`, followed by the jobs in
+    /// `others`, which have the same key.
     fn add_conflicts(history: &mut Vec<Record>, until: Until, state: JobState, others: &[(OnConflict, JobState)]) {
         history.push(applied(
             20,

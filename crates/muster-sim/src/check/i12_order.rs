@@ -1,5 +1,6 @@
-//! I12: jobs with one ordering key run one at a time, in order of acceptance. Checked against accepted reports and at
-//! every grant in the log, where a dead strict job must also block its successors. A bulk retry or replay must keep the original order.
+//! I12: jobs with one ordering key run one at a time, in order of acceptance. Checked against the attempts whose
+//! reports were accepted, and at every job start in the log, where a dead job with the strict policy must also block
+//! its successors. A bulk retry or replay must keep the original order.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -12,7 +13,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     check_against_log(facts, findings);
 }
 
-/// Tenant, queue and ordering key.
+/// Identifies the jobs that must run in order: tenant, queue and ordering key, as interned names.
 type Group = (NameNo, NameNo, NameNo);
 
 /// A job with an ordering key, as observed by its client and its workers.
@@ -20,7 +21,7 @@ type Group = (NameNo, NameNo, NameNo);
 struct Seen {
     invoked: Micros,
     acknowledged: Option<Micros>,
-    /// The first and the last start among the attempts whose reports were accepted.
+    /// The time and history line of the job's first and last start, among the attempts whose reports were accepted.
     began: Option<((Micros, Line), (Micros, Line))>,
 }
 
@@ -114,7 +115,7 @@ fn in_order<'s>(findings: &mut Findings, jobs: impl Iterator<Item = &'s Seen>) {
     }
 }
 
-/// The state of one ordering key.
+/// The checker's model of one ordering key: its live jobs in order, and the dead job that blocks them, if any.
 ///
 /// Within an entry, `Ended` effects follow `Accepted` effects, so a job's death can be recorded after its redrive.
 /// `settled` contains such jobs.
@@ -128,7 +129,8 @@ struct KeyState {
     retried: HashMap<u64, usize, Fast>,
 }
 
-/// The position of a job in its ordering key, and the position of the original enqueue if the job is a redrive that may return there.
+/// The position of a job among the jobs with its ordering key. For a redriven job that may resume its old position,
+/// `first` is the position of the original enqueue.
 #[derive(Clone, Copy)]
 struct Rank {
     own: usize,
@@ -164,8 +166,8 @@ impl KeyState {
         self.ranks.insert(job.job, Rank { own, first });
     }
 
-    /// Returns whether a redrive may return to this position. The position must be free, and either the key is held or
-    /// an earlier redrive has returned to its front.
+    /// Returns whether a redriven job may resume its original `position` in the order. The position must be free, and
+    /// either a dead job blocks the key or an earlier redriven job has resumed its position at the front.
     fn is_open(&self, position: usize) -> bool {
         let mut taken = self.live.iter().chain(&self.held_by).map(|job| self.ranks[job].own);
         let head = self.live.first().map(|head| self.ranks[head]);
@@ -174,7 +176,7 @@ impl KeyState {
     }
 }
 
-/// Tenant, queue and ordering key, by name.
+/// Identifies the jobs that must run in order: tenant, queue and ordering key.
 type Key = (Name, Name, Name);
 
 /// Returns whether `step` depends directly on `other` in the same workflow.

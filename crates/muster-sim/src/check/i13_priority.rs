@@ -1,7 +1,7 @@
-//! I13: among equivalent available jobs, the one with the smallest `available_at + level × aging` starts first, and
-//! ties go to the one accepted first. Checked at every start in the log. Jobs with an ordering key are excluded,
-//! because a redriven job can take a dead job's position. So are jobs that become available during a rollout, because
-//! canary and stable jobs wait for different workers.
+//! I13: among available jobs with the same routing and limits, the one with the smallest `available_at + level × aging`
+//! starts first, where `level` is its priority level. Ties go to the one accepted first. Checked at every start in the
+//! log. Jobs with an ordering key are excluded, because a redriven job can take a dead job's position. So are jobs that
+//! become available during a rollout, because canary and stable jobs wait for different workers.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -13,14 +13,15 @@ use crate::history::{
 };
 
 const LEVELS: usize = Priority::ALL.len();
-/// The default aging interval of a tenant, in milliseconds.
+/// The default time, in milliseconds, that a job must wait to gain one priority level.
 const AGING: u64 = 30_000;
 
 type Labels = Vec<(Name, Name)>;
 /// The properties that determine where and when a job can start: tenant, queue, kind, version, labels, cost and slots,
 /// and limit keys.
 type GroupKey = (Name, Name, Name, u32, [Labels; 2], [u32; 2], Vec<(Name, u32)>);
-/// The time at which a job became available, and its sequence number in order of acceptance.
+/// A job's position among the waiting jobs of its priority: the time at which it became available, and its sequence
+/// number in order of acceptance.
 type QueuePosition = (u64, u64);
 
 struct Job {
@@ -32,7 +33,7 @@ struct Job {
 
 struct Group {
     tenant: Name,
-    /// The rollouts that would cover these jobs.
+    /// The targets for which a rollout of a new worker build would cover this group's jobs.
     targets: Vec<RolloutTarget>,
     levels: [BTreeSet<QueuePosition>; LEVELS],
 }
@@ -43,7 +44,7 @@ struct Groups {
     all: Vec<Group>,
     jobs: HashMap<Id, Job, Fast>,
     aging: HashMap<Name, u64, Fast>,
-    /// The rollouts that are active at any point of the current entry.
+    /// The targets of the rollouts that are active at any point of the log entry being checked.
     rollouts: BTreeSet<RolloutTarget>,
 }
 
@@ -142,7 +143,7 @@ impl Groups {
         self.set_available(job.job, job.state == JobState::Available);
     }
 
-    /// Records whether the job is available.
+    /// Adds the job to, or removes it from, the checker's set of jobs that are waiting to start.
     fn set_available(&mut self, id: Id, available: bool) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         if job.waits == available {
@@ -161,7 +162,8 @@ impl Groups {
         }
     }
 
-    /// Changes a property that determines the job's position, and re-sorts the job.
+    /// Applies `change` to a job's priority or availability time, and moves the job to its new position among the
+    /// waiting jobs.
     fn change(&mut self, id: Id, change: impl FnOnce(&mut Job)) {
         let waits = self.jobs.get(&id).is_some_and(|job| job.waits);
         self.set_available(id, false);

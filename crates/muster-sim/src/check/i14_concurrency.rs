@@ -1,5 +1,5 @@
-//! I14: concurrency limits are never exceeded. Checked at every grant in the log, and against accepted reports if the
-//! rule never changed.
+//! I14: concurrency limits are never exceeded. Checked at every job start in the log and, for limit rules that never
+//! changed, against the attempts that workers recorded and whose reports were accepted.
 
 use std::collections::HashMap;
 

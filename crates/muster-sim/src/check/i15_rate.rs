@@ -1,5 +1,6 @@
-//! I15: a limiter issues at most `burst + rate × L` tokens in any window of length L, and no job starts while its key
-//! is throttled. Checked with a token bucket, exactly in replicated time and with a tolerance on the recording clock.
+//! I15: a rate limiter issues at most `burst + rate × L` tokens in any window of length L, and no job starts while its
+//! limit key is throttled. Checked with a token bucket: exactly against the log's timestamps, and with a tolerance
+//! against the test's clock.
 
 use std::collections::HashMap;
 
@@ -150,7 +151,8 @@ fn check_against_log(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Takes the tokens for one start if the limiter has a rate. Returns `false` if the start exceeds that rate.
+/// Takes the tokens for one job start from the limiter's bucket, if it has a rate limit. Returns `false` if the start
+/// exceeds that rate.
 fn take(
     rules: &Rules,
     buckets: &mut HashMap<Limiter, Bucket, Fast>,

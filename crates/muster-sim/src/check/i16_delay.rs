@@ -1,4 +1,5 @@
-//! I16: no job starts early. Checked exactly in replicated time and with a tolerance on the recording clock.
+//! I16: no job starts before its scheduled time. Checked exactly against the log's timestamps, and with a tolerance
+//! against the test's clock.
 
 use std::collections::HashMap;
 

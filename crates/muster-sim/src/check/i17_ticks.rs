@@ -1,4 +1,5 @@
-//! I17: each tick of a schedule is decided exactly once, across leader changes. Checked against the log.
+//! I17: the cluster fires or skips each scheduled time (tick) of a schedule exactly once, across leader changes.
+//! Checked against the log.
 //!
 //! Test schedules tick at fixed intervals, so a missing tick appears as a longer interval.
 
@@ -8,8 +9,8 @@ use crate::check::Findings;
 use crate::facts::{Facts, Fast, Line};
 use crate::history::{Effect, Id};
 
-/// The decided ticks of one schedule. Maps the first tick of each range that was decided together to its last tick and
-/// its line.
+/// The scheduled times of one schedule that the log has fired or skipped. Maps the first time of each range that was
+/// handled together to its last time and its line in the test history.
 type Decided = BTreeMap<u64, (u64, Line)>;
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
@@ -61,7 +62,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Checks that a schedule skipped no ticks. One tick may be missing, because it can be waiting for quota.
+/// Checks that the log has an outcome for every scheduled time of a schedule. One may be missing, because it can be
+/// waiting for quota.
 fn check_no_skipped_ticks(schedule: u64, decided: &Decided, findings: &mut Findings) {
     let ends = decided.values();
     let steps = ends.zip(decided.iter().skip(1));

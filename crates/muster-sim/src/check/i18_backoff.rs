@@ -1,5 +1,5 @@
-//! I18: the delay after a failure follows the job's backoff policy. Checked against the times in the log; externally,
-//! the next attempt must not start before the minimum delay.
+//! I18: the delay after a failure follows the job's backoff policy. Checked against the times in the log. As seen by
+//! workers, the next attempt must not start before the minimum delay.
 
 use std::collections::HashMap;
 
@@ -79,7 +79,8 @@ struct RetryState {
     job: Box<AcceptedJob>,
     failures: u32,
     crashes: u32,
-    /// The time of the latest failure, the range of delays allowed after it, and its line.
+    /// The time of the job's latest failure, the range of retry delays allowed after it, and its line in the test
+    /// history.
     failed: Option<(u64, (u64, u64), Line)>,
 }
 

@@ -1,5 +1,6 @@
-//! I19: a workflow job is released, with its parents' outcomes, in the entry in which its last parent finishes as
-//! required. It is cancelled in the entry in which a parent finishes differently. Checked against the log.
+//! I19: a workflow job is unblocked, and given its parents' outcomes, in the log entry in which its last parent
+//! finishes in the required state. It is cancelled in the entry in which a parent finishes in another state. Checked
+//! against the log.
 
 use std::collections::HashMap;
 

@@ -9,7 +9,7 @@ use crate::history::{AcceptedJob, BatchEffect, Effect, Id, JobState, Occasion, O
 
 #[derive(Debug, Default)]
 struct Batch {
-    /// The batch and its ancestors.
+    /// The ids of this batch and of all batches that it is nested in.
     chain: Vec<Id>,
     /// The callbacks that have not been enqueued yet.
     pending_callbacks: Vec<Occasion>,
@@ -34,7 +34,8 @@ impl Batch {
         }
     }
 
-    /// Returns whether a recorded effect is consistent with the state of the batch after the entry.
+    /// Returns whether the recorded completion or callback of this batch is consistent with the batch's state after the
+    /// log entry. `accepted` has the jobs that the entry enqueued.
     fn agrees(&mut self, recorded: &BatchEffect, accepted: &HashSet<Id, Fast>) -> bool {
         match *recorded {
             BatchEffect::Ended { jobs, succeeded } => {
@@ -107,8 +108,8 @@ impl Batches {
         }
     }
 
-    /// Returns whether the log has a seal that was acknowledged at `index`, which is `None` if the client did not
-    /// record it.
+    /// Returns whether the log sealed the batch `id`, as a client's acknowledged `SealBatch` call requires. `index` is
+    /// the log index in the response, or `None` if the client did not record it.
     fn has_seal(&self, id: Id, index: Option<u64>) -> bool {
         let preceded = |reuse: &u64| index.is_none_or(|index| index <= *reuse);
         self.all.get(&id).is_some_and(|batch| batch.sealed) || self.reused_at.get(&id).is_some_and(preceded)
@@ -228,7 +229,8 @@ mod tests {
         history.push(applied(20, effects));
     }
 
-    /// A batch finishes at index 20, and its id is reused at index 21. A seal is acknowledged at `sealed_at`.
+    /// Adds records to a test history in which a batch finishes at index 20 and its id is reused at index 21. A call
+    /// that seals the batch is acknowledged at the index `sealed_at`.
     fn reuses_id(history: &mut Vec<Record>, sealed_at: u64) {
         ends(history, &[OUTER, INNER], Succeeded, &[Success]);
         history.extend([applied(21, vec![batch(OUTER, None, &[])]), applied(22, vec![])]);

@@ -1,5 +1,6 @@
-//! I22: retention and purges never remove a live job, a dead job that others wait for, or a job that is not due, and
-//! removed jobs never reappear. Reads and the final scan are checked against the log.
+//! I22: retention and purges never remove a live job, a dead job that others wait for, or a job whose retention period
+//! has not passed, and removed jobs never reappear. Clients' reads and the final scan of all jobs are checked against
+//! the log.
 
 use std::collections::HashMap;
 

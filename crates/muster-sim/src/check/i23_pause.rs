@@ -1,5 +1,5 @@
-//! I23: no job starts while its queue or kind is paused. Checked at every grant in the log, and externally by comparing
-//! fencing tokens with the log indexes of the pause and resume.
+//! I23: no job starts while its queue or kind is paused. Checked at every job start in the log, and from the clients'
+//! view by comparing fencing tokens with the log indexes of the pause and resume.
 
 use std::collections::{HashMap, HashSet};
 
@@ -15,7 +15,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     check_against_log(facts, findings);
 }
 
-/// A pause or resume, as observed by its caller.
+/// A call that paused or resumed a queue or kind, as observed by its caller.
 struct Change {
     is_pause: bool,
     /// The earliest log index at which the change may have taken effect. A duplicate of the request may have been
@@ -29,7 +29,7 @@ struct Change {
 }
 
 /// The ranges of log indexes in which a queue or kind was definitely paused, sorted by start. Each element has a start,
-/// the latest end of all ranges up to it, and the line of the pause with that end.
+/// the latest end of all ranges up to it, and the history line of the pause with that end.
 struct PausedRanges(Vec<(u64, u64, Line)>);
 
 impl PausedRanges {

@@ -1,5 +1,6 @@
-//! I24 for counts: the counts of a queue or tenant match the log at the index of the response, and that index is not
-//! older than any response completed before the call started.
+//! The part of the checker for linearizable reads (I24) that covers job counts. The counts of a queue or tenant must
+//! match the log at the index of the response, and that index must not be older than any response completed before the
+//! call started.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +43,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Checks that no read of counts is older than a response that completed before the read started.
+/// Checks that no read of job counts reflects an older log index than a response that completed before the read
+/// started.
 fn check_not_stale(facts: &Facts, findings: &mut Findings) {
     let mut steps = Vec::new();
     for call in &facts.calls {

@@ -8,24 +8,25 @@ use crate::check::{Findings, i24_counts};
 use crate::facts::{End, Facts, JobNo, Line};
 use crate::history::{How, JobState, Micros};
 
-/// The known facts about a job. A later read must not show an older state.
+/// The facts about a job that responses to clients have revealed so far. A later read must not show an older state.
 #[derive(Clone, Copy, Default)]
 struct Floor {
-    /// The line of a response that showed that the job exists.
+    /// The line in the test history of a response that showed that the job exists.
     exists: Option<Line>,
-    /// The highest version that was read, with its state and its line.
+    /// The highest version (log index of the last change) at which the job was read, with the state that was read and
+    /// the line in the test history.
     version: Option<(u64, JobState, Line)>,
-    /// The final state that the job is known to have reached, and the line that showed it.
+    /// The final state that the job is known to have reached, and the line in the test history that showed it.
     ended: Option<(JobState, Line)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ReadEvent {
-    /// The read with this row number starts.
+    /// A client starts the job read that has this index in `Facts::reads`.
     Begin(u32),
-    /// The read with this row number receives its response.
+    /// A client receives the response to the job read that has this index in `Facts::reads`.
     Answer(u32),
-    /// The job is known to exist.
+    /// An enqueue response has shown that the job exists.
     Exists,
     /// The job is known to have finished in this state.
     Ended(JobState),
@@ -50,7 +51,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             ReadEvent::Answer(row) => {
                 findings.count_checked(1);
                 let seen = facts.reads[row as usize].seen;
-                // I22 checks when a job that can leave the history may first be missing.
+                // For a job that retention or a purge can remove, the retention checker (I22) verifies when it may
+                // first be missing.
                 if seen.is_some() || !departures.may_be_missing(facts.id(job)) {
                     judge(facts, findings, job, line, seen, &known[row as usize]);
                 }
@@ -66,7 +68,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Returns all events in the order of the recording clock. At equal times, invocations sort before responses.
+/// Returns the starts and responses of all job reads, and the other responses that reveal a job's state, in the order
+/// of the test's clock. At equal times, invocations sort before responses.
 fn steps(facts: &Facts) -> Vec<(Micros, Line, JobNo, ReadEvent)> {
     let mut steps = Vec::new();
     for (row, read) in facts.reads.iter().enumerate() {
@@ -146,7 +149,7 @@ fn judge(
     }
 }
 
-/// Checks that the state that was read matches the log at the same version.
+/// Checks that the job state that a client read matches the job's state in the log at the index `version`.
 fn agrees(
     facts: &Facts,
     findings: &mut Findings,

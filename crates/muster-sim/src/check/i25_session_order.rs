@@ -1,5 +1,5 @@
-//! I25: a client sees its own writes and its reads are monotonic, regardless of which node responds. Checked
-//! externally.
+//! I25: a client sees its own writes and its reads are monotonic, regardless of which node responds. Checked against
+//! the responses that clients recorded.
 
 use std::collections::HashMap;
 

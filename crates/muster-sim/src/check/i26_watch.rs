@@ -1,6 +1,6 @@
-//! I26: a watch delivers changes once and in log order, with correct progress markers. A watch of all changes omits
-//! none, and a watch of the latest state ends when the job finishes. Externally, indexes and state transitions are
-//! checked; server records also reveal missing or invented changes.
+//! I26: a stream that watches jobs delivers changes once and in log order, with correct progress markers. A watch of
+//! all changes omits none, and a watch of the latest state ends when the job finishes. The clients' records are checked
+//! for indexes and state transitions; the nodes' records also reveal missing or invented changes.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -36,8 +36,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Checks a watch of the latest state: indexes increase, each state is reachable from the previous one, and each
-/// matches the log.
+/// Checks a stream that watched the latest state of one job: indexes increase, each state is reachable from the
+/// previous one, and each matches the log.
 fn check_latest(facts: &Facts, findings: &mut Findings, deliveries: &[&Delivery], log: &Timelines) {
     let mut last: Option<(u64, JobState, Line)> = None;
     for delivery in deliveries {
@@ -95,7 +95,8 @@ fn check_final_state_delivered(
     }
 }
 
-/// Checks the order and the state transitions of a watch of all changes.
+/// Checks that a stream that watched every change of jobs delivered them in log order and showed only legal state
+/// transitions.
 fn check_every_change(facts: &Facts, findings: &mut Findings, deliveries: &[&Delivery]) {
     let mut last: Option<&Delivery> = None;
     let mut states: HashMap<JobNo, (JobState, Line), Fast> = HashMap::default();

@@ -1,4 +1,5 @@
-//! I28: nodes at the same log index have the same state and effects. Checked against the log and the final scan.
+//! I28: nodes at the same log index have the same state hash, and record the same effects for each entry. Checked
+//! against the nodes' records and the scan at the end of the test run.
 
 use std::collections::HashMap;
 

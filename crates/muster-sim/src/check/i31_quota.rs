@@ -16,12 +16,14 @@ struct Tenant {
     window: Option<Window>,
 }
 
-/// Checks an enqueue rate over all windows that end at the current time, in constant space.
+/// Checks in constant space that a tenant's enqueue rate quota holds over every time window that ends at the current
+/// time.
 struct Window {
     rate: RateLimit,
     /// The number of jobs accepted under this rate.
     accepted: i128,
-    /// The minimum, over all accepted jobs, of `earlier jobs × period − count × time`.
+    /// The minimum, over all accepted jobs, of `earlier jobs × period − count × time`. It marks the start of the window
+    /// that comes closest to exceeding the rate.
     least: i128,
 }
 

@@ -1,5 +1,5 @@
-//! I32: after the last fault, all work finishes within a time limit and all nodes reach the same index. Checked
-//! externally.
+//! I32: after the last injected fault, all jobs finish within a time limit and all nodes reach the same log index.
+//! Checked against the scan at the end of the test run.
 
 use crate::check::Findings;
 use crate::facts::Facts;

@@ -1,5 +1,5 @@
-//! I33: the run was not vacuous. Each required kind of call succeeded, and each required or frequently injected fault
-//! took effect. Checked externally.
+//! I33: the test run was not vacuous. Each required kind of call succeeded, and each required or frequently injected
+//! fault took effect.
 
 use std::collections::BTreeMap;
 

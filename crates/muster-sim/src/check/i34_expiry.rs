@@ -1,6 +1,7 @@
-//! I34: a job expires only if it has not started in time, and jobs expire in deadline order. An attempt without a
-//! result does not count as a start. Checked against the final scan and in replicated time. A job also expires when
-//! its deadline passes, which I42 checks.
+//! I34: a job expires only if it has not started in time, and jobs expire in the order of their expiry times. An
+//! attempt that ends without a result, such as a snooze or a crash, does not count as a start. Checked against the
+//! final scan of all jobs and the log's timestamps. A job also expires when its deadline passes, which the deadline
+//! checker (I42) verifies.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -48,14 +49,14 @@ fn check_externally(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// A job that has an expiry time and no attempt with a result yet.
+/// A job that will expire unless it starts in time, and that has not yet had an attempt succeed or fail.
 struct Expiring {
     /// The time at which the job expires. `line` is the record that set it.
     over: u64,
     line: Line,
     runs: bool,
-    /// Whether the job returned from a worker without a result. It can then be postponed past its expiry time, and
-    /// expires when it could start again.
+    /// Whether an attempt of the job was preempted, snoozed, throttled or crashed. The job can then be postponed past
+    /// its expiry time, and expires when it could start again.
     returned: bool,
 }
 
@@ -228,7 +229,7 @@ fn check_against_log(facts: &Facts, findings: &mut Findings) {
 mod tests {
     use crate::check::by_hand::*;
 
-    /// Returns the acceptance of a job that expires after `expires_in` milliseconds.
+    /// Returns the log effect that records the enqueue of a job that expires after `expires_in` milliseconds.
     fn expiring(job: Id, expires_in: u64) -> Effect {
         let mut effect = accepted(job, 0);
         if let Effect::Accepted(job) = &mut effect {

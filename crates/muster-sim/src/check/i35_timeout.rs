@@ -1,5 +1,5 @@
 //! I35: an attempt times out when its time limit passes, never earlier, and attempts time out in deadline order.
-//! Checked against accepted reports and in replicated time.
+//! Checked against the log's timestamps, and against the run times of the attempts whose reports were accepted.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -162,7 +162,7 @@ fn ended(job: Id, (index, entry): (u64, &Entry), running: &mut Running, clock: &
 mod tests {
     use crate::check::by_hand::*;
 
-    /// Returns the effects that accept a job and start its first attempt.
+    /// Returns the log effects that record the enqueue of a job and the start of its first attempt.
     fn runs(job: Id, attempt_timeout: u64, fence: u64) -> Vec<Effect> {
         let mut effect = accepted(job, 0);
         if let Effect::Accepted(job) = &mut effect {

@@ -1,5 +1,5 @@
-//! I36: a session never holds more slots than it has offered, and receives no job after it has stopped accepting work
-//! or closed. Checked at every grant in the log.
+//! I36: a worker session is never assigned more slots than it has offered, and receives no job after it has stopped
+//! accepting work or closed. Checked at every job start in the log.
 
 use std::collections::HashMap;
 

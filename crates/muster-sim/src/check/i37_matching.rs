@@ -1,5 +1,5 @@
 //! I37: a job goes only to a worker that accepts its tenant, queue, kind and version and has its required labels.
-//! Checked at every grant in the log.
+//! Checked at every job start in the log.
 
 use std::collections::HashMap;
 

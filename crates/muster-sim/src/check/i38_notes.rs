@@ -13,13 +13,14 @@ struct Job {
     held: Option<u64>,
     /// The time of the current attempt's latest progress report.
     said_at: u64,
-    /// The minimum and maximum progress that the job may show.
+    /// The lowest and highest progress value that the job may currently show, given its worker's reports.
     done: (u64, u64),
-    /// Each log index at which the visible progress changed, with the new value.
+    /// Each log index at which the job's visible progress changed, with the new value.
     shown: Vec<(u64, u64)>,
-    /// The fencing token, report time and digest of the latest checkpoint.
+    /// The fencing token, report time and digest of the latest checkpoint that an attempt of the job saved.
     checkpoint: (u64, u64, u64),
-    /// The other checkpoints that the job may have, because a node without memory does not store a larger one.
+    /// The digests of other checkpoints that the job's next attempt may receive, because a node that is short of memory
+    /// does not store a larger checkpoint.
     fallbacks: Vec<u64>,
     steps: Vec<(u64, u64)>,
     /// Whether the job is a redrive, and so may have inherited the steps of the original job.
@@ -33,7 +34,7 @@ impl Job {
         }
         if let Some(done) = note.done {
             self.done.1 = self.done.1.max(done);
-            // A note that newer notes have overtaken may be ignored.
+            // A progress report that arrives after a newer one may be ignored.
             if note.said_at >= self.said_at {
                 (self.said_at, self.done.0) = (note.said_at, self.done.0.max(done));
             }
@@ -198,7 +199,8 @@ mod tests {
         ]
     }
 
-    /// Adds an attempt that has reported a progress of 5 and one step, followed by the effects in `then`.
+    /// Adds log entries to a test history in which an attempt reports a progress of 5 and one step, followed by the
+    /// effects in `then`.
     fn after(history: &mut Vec<Record>, then: Vec<Effect>) {
         history.push(applied(
             20,

@@ -1,5 +1,5 @@
 //! I39: a lease that requires heartbeats ends when they stop for its timeout, and never earlier. The timeout is the
-//! job's heartbeat timeout or the lease duration that a polling worker requested. Checked in replicated time.
+//! job's heartbeat timeout or the lease duration that a polling worker requested. Checked against the log's timestamps.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ use crate::history::{Effect, Id, ReportVerdict};
 const NO_TIMEOUT: u64 = u64::MAX;
 
 struct Lease {
-    /// The lease's session, or `None` once the lease has been detached from it.
+    /// The worker session that holds the lease, or `None` once the lease has been detached from it, as a polling
+    /// worker's lease is.
     session: Option<Id>,
     timeout: u64,
     last_heartbeat: u64,

@@ -1,6 +1,6 @@
-//! I40: an event takes effect once per id. Its entry creates a job for exactly the matching rules and releases all jobs
-//! that wait for it. Those jobs are not released otherwise before their timeout, and an acknowledged event is in the
-//! log.
+//! I40: publishing an event takes effect once per event id. Its log entry creates a job for exactly the matching event
+//! rules and unblocks all jobs that wait for it. Those jobs are not unblocked otherwise before their timeout, and an
+//! acknowledged event is in the log.
 //!
 //! In test runs, a job that waits for an event waits for nothing else.
 
@@ -12,7 +12,7 @@ use crate::history::{Effect, EventRule, Id, JobState, Name, OperationKind, Publi
 
 /// A job that is waiting for an event.
 struct Waiter<'f> {
-    /// The tenant, and the event's name and key.
+    /// The event that the job waits for: its tenant, and its name and key.
     topic: (&'f Name, &'f (Name, Name)),
     until: u64,
 }
@@ -114,7 +114,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 mod tests {
     use crate::check::by_hand::*;
 
-    /// Adds a rule for the event `paid` and a job that waits for it, followed by `effects`.
+    /// Adds log entries to a test history with a rule for the event `paid` and a job that waits for that event,
+    /// followed by `effects`.
     fn then(history: &mut Vec<Record>, effects: Vec<Effect>) {
         let rule = Some(Box::new(EventRule {
             event: "paid".into(),

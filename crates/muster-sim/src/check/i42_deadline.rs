@@ -1,5 +1,6 @@
 //! I42: a job does not start after its deadline, and finishes by its deadline or within the grace period that follows.
-//! An outage extends the grace period. Checked in replicated time. I34 checks that no job expires before its deadline.
+//! An outage extends the grace period. Checked against the log's timestamps. The expiry checker (I34) verifies that no
+//! job expires before its deadline.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -9,7 +10,7 @@ use crate::check::deadlines::Deadlines;
 use crate::facts::{Facts, Fast, Line};
 use crate::history::{Effect, Id, JobState};
 
-/// The time that a running attempt has after the deadline, in milliseconds.
+/// The time that a running attempt has to stop after its job's deadline, in milliseconds.
 const GRACE: u64 = 10_000;
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
@@ -69,7 +70,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 mod tests {
     use crate::check::by_hand::*;
 
-    /// A job has a deadline of one second. After `seconds`, the effects occur.
+    /// Adds log entries to a test history in which a job has a deadline of one second, and `effects` occur after
+    /// `seconds`.
     fn after(history: &mut Vec<Record>, seconds: u64, effects: Vec<Effect>) {
         history.push(applied(
             20,

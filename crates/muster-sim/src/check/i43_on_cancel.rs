@@ -1,5 +1,5 @@
-//! I43: an `on_cancel` job is accepted in the entry in which its job is cancelled, and at no other time. A replay
-//! that no worker received has none. Checked against the log.
+//! I43: a job's `on_cancel` job is enqueued in the log entry in which the job is cancelled, and at no other time.
+//! Cancelling a replayed job that no worker has received enqueues none. Checked against the log.
 //!
 //! Workflow steps in test runs have no `on_cancel` job, because a retry can cancel a step without running it.
 
@@ -63,7 +63,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 mod tests {
     use crate::check::by_hand::*;
 
-    /// A job whose `on_cancel` job is 10 finishes, and `followers` are accepted.
+    /// Adds a log entry to a test history in which a job whose `on_cancel` job has the id 10 finishes in `state`, and
+    /// the jobs in `followers` are enqueued.
     fn finishes(history: &mut Vec<Record>, state: JobState, followers: &[u128]) {
         let mut effects = vec![
             accepted_as(id(9), |job| job.extras.on_cancel = Some(id(10))),
@@ -77,7 +78,8 @@ mod tests {
         history.push(applied(20, effects));
     }
 
-    /// A replay is cancelled after these effects, and its `on_cancel` job is accepted or not.
+    /// Adds a log entry to a test history in which a replayed job is cancelled after the effects in `before`. Its
+    /// `on_cancel` job is enqueued if `is_compensated` is set.
     fn cancel_replay(history: &mut Vec<Record>, mut before: Vec<Effect>, is_compensated: bool) {
         let replay = accepted_as(id(9), |job| {
             (job.extras.on_cancel, job.extras.is_replay) = (Some(id(10)), true);

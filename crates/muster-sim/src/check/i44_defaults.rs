@@ -43,7 +43,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 mod tests {
     use crate::check::by_hand::*;
 
-    /// A job receives `attempts` while its kind and its queue have these defaults.
+    /// Adds a log entry to a test history in which a job gets `attempts` as its `max_attempts`, while its kind and its
+    /// queue have the given defaults.
     fn receives(history: &mut Vec<Record>, of_kind: Option<u32>, of_queue: Option<u32>, attempts: u32) {
         let set = |level, name: &str, max_attempts| {
             let (tenant, name) = ("shop".into(), name.into());

@@ -1,6 +1,6 @@
-//! I45: an outage uses up no attempts. After an outage, no attempt that was running before it times out or misses its
-//! heartbeats until its worker has had time to reach the cluster. If no other fault occurred near the outage, the same
-//! applies to the loss of the worker's session. Checked against the log.
+//! I45: an outage of the cluster uses up no attempts of a job. After an outage, no attempt that was running before it
+//! times out or misses its heartbeats until its worker has had time to reach the cluster. If no other fault occurred
+//! near the outage, the same applies to the loss of the worker's session. Checked against the log.
 
 use std::collections::HashMap;
 
@@ -8,9 +8,10 @@ use crate::check::Findings;
 use crate::facts::{Facts, Fast};
 use crate::history::{Effect, Fault, FaultKind, How, Id, Micros};
 
-/// The time that a worker must get, in milliseconds. No lease or session in a test run is shorter.
+/// The time that a worker must be given to reach the cluster after an outage, in milliseconds. No lease or session in a
+/// test run is shorter.
 const RECOVERY: u64 = 1_000;
-/// A fault that ended this long before an outage cannot explain a lost session.
+/// The time between another fault and an outage beyond which that fault cannot explain the loss of a worker's session.
 const AFTERMATH: Micros = 10_000_000;
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
@@ -58,8 +59,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// The first entry that was created after an outage. Entries from before it can be applied after it, so the entry is
-/// recognised by the gap in replicated time.
+/// Returns the index of the first log entry that was created after an outage. Entries from before the outage can be
+/// applied after it, so the entry is recognised by the gap in the log's timestamps.
 fn first_after(facts: &Facts, outage: &Fault) -> Option<u64> {
     let half = (outage.end - outage.start) / 2;
     let mut pairs = facts.entries.values().zip(facts.entries.iter().skip(1));
@@ -74,7 +75,8 @@ fn first_after(facts: &Facts, outage: &Fault) -> Option<u64> {
 mod tests {
     use crate::check::by_hand::*;
 
-    /// An attempt is running during an outage of a minute, and `effect` occurs `wait` ms after it.
+    /// Adds records to a test history in which an attempt is running during an outage of a minute, and `effect` occurs
+    /// `wait` ms after the outage.
     fn after_outage(history: &mut Vec<Record>, wait: u64, effect: Effect) {
         history.retain(|record| !matches!(record, Record::Fault(_)));
         let (kind, target) = (FaultKind::Outage, String::new());

@@ -1,5 +1,5 @@
-//! I46: a build that was rolled back starts no job that the rollout covers, unless the rollout is deleted or one that also
-//! covers the job deploys that build. Checked at every grant in the log.
+//! I46: workers of a build that was rolled back start no job that the rollout covers, unless the rollout is deleted or
+//! one that also covers the job deploys that build. Checked at every job start in the log.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -13,7 +13,7 @@ struct Rollout<'f> {
     rolled_back: BTreeSet<&'f str>,
 }
 
-/// The rollouts as of some point in the log.
+/// The rollouts of worker builds, as a checker reconstructs them up to some point in the log.
 #[derive(Default)]
 pub(super) struct Rollouts<'f>(BTreeMap<&'f RolloutTarget, Rollout<'f>>);
 
@@ -40,14 +40,14 @@ impl<'f> Rollouts<'f> {
         targets(&job.tenant, &job.queue, &job.kind).filter_map(|target| self.0.get(&target))
     }
 
-    /// The builds that any rollout which covers the job has rolled back.
+    /// Returns the worker builds that have been rolled back by any rollout that covers the job.
     pub(super) fn rolled_back_for(&self, job: &AcceptedJob) -> impl Iterator<Item = &'f str> {
         self.covering(job)
             .flat_map(|rollout| rollout.rolled_back.iter().copied())
     }
 }
 
-/// The targets of the rollouts that can cover a job.
+/// Returns the rollout targets that cover a job: its kind and its queue, each for its own tenant and for all tenants.
 pub(super) fn targets(tenant: &Name, queue: &Name, kind: &Name) -> impl Iterator<Item = RolloutTarget> {
     [Some(tenant), None].into_iter().flat_map(move |tenant| {
         [(LimitLevel::Kind, kind), (LimitLevel::Queue, queue)]
@@ -99,7 +99,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 mod tests {
     use crate::check::by_hand::*;
 
-    /// A job starts on the build `v2` after these changes.
+    /// Adds a log entry to a test history in which a rollout of the build `v2` goes through `changes`, and a job then
+    /// starts on a `v2` worker.
     fn starts_after(history: &mut Vec<Record>, changes: &[RolloutChange]) {
         let mut effects = vec![opened(), rollout(RolloutChange::Started("v2".into()))];
         if let Effect::SessionOpened { accepts, .. } = &mut effects[0] {

@@ -1,5 +1,5 @@
-//! I47: on every node, the metered jobs, attempts, slot time and payload bytes of each tenant and kind equal the totals of
-//! the log. The final scan is checked against the log.
+//! I47: on every node, the metered jobs, attempts, slot time and payload bytes of each tenant and kind equal the totals
+//! of the log. The usage that each node reports at the end of the test run is checked against the log.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -33,7 +33,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Sums the log up to and including the entry `last`.
+/// Computes the usage of each tenant and kind from the recorded log, up to and including the entry at the index `last`.
 fn totals(facts: &Facts, last: u64) -> Totals<'_> {
     let mut totals = Totals::new();
     // Each job, with the start of its running attempt.

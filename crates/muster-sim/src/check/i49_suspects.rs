@@ -1,6 +1,7 @@
-//! I49: a suspect is charged for a lost worker or a timeout exactly if it may have started. It may have started if its
-//! worker confirmed the start or cannot confirm starts. Only a job that has crashed is a suspect, and a job succeeds
-//! only if it may have started. Checked against the log.
+//! I49: for a suspect (a job that has crashed a worker before), a lost worker or a timeout counts against the job's
+//! limits exactly if its handler may have started. It may have started if its worker confirmed the start or cannot
+//! confirm starts. Only a job that has crashed is a suspect, and a job succeeds only if it may have started. Checked
+//! against the log.
 
 use std::collections::{HashMap, HashSet};
 
@@ -8,12 +9,14 @@ use crate::check::Findings;
 use crate::facts::{Facts, Fast};
 use crate::history::{Effect, How, Id, ReportVerdict};
 
-/// The running suspects whose start has not been confirmed.
+/// The running jobs that are suspected of crashing workers, and whose worker has not yet confirmed that the handler
+/// started.
 #[derive(Default)]
 pub(super) struct Unconfirmed(HashSet<Id, Fast>);
 
 impl Unconfirmed {
-    /// Follows one effect. Returns the job if the effect is the first confirmation of its attempt.
+    /// Updates the set from one effect of a log entry. Returns the job if the effect is the first confirmation that its
+    /// current attempt has started.
     pub(super) fn follow(&mut self, effect: &Effect) -> Option<Id> {
         match *effect {
             Effect::Granted { job, .. } => drop(self.0.remove(&job)),
@@ -93,7 +96,8 @@ mod tests {
         Effect::Revoked { job, fence, why }
     }
 
-    /// The job crashes once and is leased as a suspect, and then `effects` occur.
+    /// Adds log entries to a test history in which a job crashes once and is leased again as a crash suspect, followed
+    /// by `effects`.
     fn suspect_then(history: &mut Vec<Record>, effects: Vec<Effect>) {
         let first = vec![accepted(JOB, 0), granted(JOB, 20 << 24, 1), lost(How::Crashed)];
         history.push(applied(20, first));

@@ -1,5 +1,6 @@
-//! I50: a replay never absorbs an enqueue, and its children, its redrive and its `on_cancel` job are marked as replays. Checked
-//! against the log. I43 checks that a replay is compensated only if it started.
+//! I50: an enqueue is never merged into a replay (a rerun of a finished job), and a replay's children, redrive and
+//! `on_cancel` job are also marked as replays. Checked against the log. The `on_cancel` checker (I43) verifies that a
+//! cancelled replay enqueues its `on_cancel` job only if it started.
 
 use std::collections::HashSet;
 
@@ -45,7 +46,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 mod tests {
     use crate::check::by_hand::*;
 
-    /// Job 9, whose `on_cancel` job is 10, replays job A before these effects.
+    /// Adds log entries to a test history in which job 9 is enqueued as a replay of job `A`, with job 10 as its
+    /// `on_cancel` job, followed by `effects`.
     fn after_replay(history: &mut Vec<Record>, effects: Vec<Effect>) {
         let replay = accepted_as(id(9), |job| {
             (job.extras.replays, job.extras.is_replay, job.extras.on_cancel) = (Some(A), true, Some(id(10)));

@@ -1,8 +1,9 @@
-//! I51: no job is without a worker for longer than its rollout's grace period while the rollout permits a connected, undrained
-//! worker to run it. Checked after every entry that fires timers.
+//! I51: during a rollout of a worker build, no job is without a worker for longer than the rollout's grace period while
+//! the rollout permits a connected, undrained worker to run it. Checked after every log entry that fires timers.
 //!
-//! A wait is measured from the first such entry that leaves the job unserved. It restarts when a covering rollout changes or when a
-//! worker that accepts the job connects, because that worker may have left again and so restarted the grace period.
+//! A wait is measured from the first such entry that leaves the job without a worker. It restarts when a covering
+//! rollout changes or when a worker that accepts the job connects, because that worker may have left again and so
+//! restarted the grace period.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -18,7 +19,8 @@ struct State<'f> {
     jobs: HashMap<Id, &'f AcceptedJob, Fast>,
     /// The workers that are connected and not draining.
     workers: BTreeMap<Id, &'f WorkerClass>,
-    /// The start of each unserved job's wait.
+    /// For each job that has no worker because of a rollout: the log time at which its wait started, and the history
+    /// line of that entry.
     waits: HashMap<Id, (u64, Line), Fast>,
 }
 
@@ -120,7 +122,8 @@ mod tests {
         effect
     }
 
-    /// A job is unserved twice, `wait` apart, while a worker of the new build is connected. `between` happens before the second time.
+    /// Adds log entries to a test history in which a job is recorded as having no worker twice, `wait` ms apart, while
+    /// a worker of the new build is connected. `between` happens before the second time.
     fn waits(history: &mut Vec<Record>, wait: u64, canary_only: Option<&str>, before: &[Effect], between: &[Effect]) {
         let unserved = [Effect::Unserved {
             job: id(9),

@@ -36,7 +36,7 @@ pub(super) fn reachable(from: JobState, to: JobState) -> bool {
     false
 }
 
-/// Returns whether a job may be accepted in this state.
+/// Returns whether `state` is a legal initial state for a newly enqueued job.
 pub(super) fn first(state: JobState) -> bool {
     matches!(state, Scheduled | Blocked | Available)
 }

@@ -1,7 +1,8 @@
-//! One checker per invariant. Checkers read facts and report violations, independently of the core and the simulator.
+//! One checker per invariant. Checkers read the indexed records of a test run and report violations, independently of
+//! the core and the simulator.
 //!
-//! Each runs in O(n log n) time or better. External checks need only calls, attempts and the final scan. Checks against
-//! the log are reported as skipped if the history has no server records.
+//! Each runs in O(n log n) time or better. External checks need only the clients' calls, the workers' attempts and the
+//! final scan of all jobs. Checks against the log are reported as skipped if the nodes recorded no entries.
 
 mod clock;
 mod deadlines;
@@ -76,7 +77,7 @@ pub struct Checker {
     pub id: &'static str,
     /// A short statement of the invariant.
     pub title: &'static str,
-    /// The function that checks a history.
+    /// The function that checks the invariant against the records of a test run.
     pub check: fn(&Facts, &mut Findings),
 }
 
@@ -84,7 +85,7 @@ const fn checker(id: &'static str, title: &'static str, check: fn(&Facts, &mut F
     Checker { id, title, check }
 }
 
-/// All checkers.
+/// The checkers of all invariants, in the order of their ids.
 pub const ALL: &[Checker] = &[
     checker("I1", "an acknowledged job is never lost", i01_nothing_lost::check),
     checker("I2", "nothing comes from nowhere", i02_nothing_from_nowhere::check),
@@ -145,7 +146,7 @@ pub const ALL: &[Checker] = &[
     checker("I51", "a rollout falls back in time", i51_fallback::check),
 ];
 
-/// Runs all checkers on a history.
+/// Runs all invariant checkers on the records of a test run, and returns the result of each.
 pub fn judge(facts: &Facts) -> Vec<Verdict> {
     ALL.iter()
         .map(|checker| {

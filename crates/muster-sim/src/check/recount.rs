@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use crate::facts::Fast;
 use crate::history::{Counts, Effect, Id, JobState, Name};
 
-/// The job counts that result from the effects seen so far.
+/// The live job counts of each tenant and queue, recomputed from the log entries seen so far.
 #[derive(Default)]
 pub(super) struct Recount {
     jobs: HashMap<Id, (Name, Name, JobState), Fast>,
@@ -54,7 +54,7 @@ impl Recount {
     }
 }
 
-/// Returns the counter for `state`, or `None` if the state is final.
+/// Returns the field of `counts` that counts the jobs in `state`, or `None` if the state is final.
 pub(super) fn counter_for(counts: &mut Counts, state: JobState) -> Option<&mut u64> {
     match state {
         JobState::Scheduled => Some(&mut counts.scheduled),

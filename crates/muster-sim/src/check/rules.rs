@@ -1,4 +1,4 @@
-//! Reconstructs the limit rules from a history, and finds the limiters that apply to a job.
+//! Reconstructs the rate and concurrency limit rules of a test run, and finds the limiters that apply to a job.
 
 use std::collections::HashMap;
 
@@ -20,7 +20,7 @@ fn rank_of(selector: &LimitSelector, level: LimitLevel, tenant: &str, name: &str
     rank(&selector.tenants, tenant).zip(rank(&selector.names, name))
 }
 
-/// Identifies a limiter in checks against the log.
+/// Identifies the limiter of the cluster or of one tenant, queue, kind or limit key, for the checks that read the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Limiter {
     pub(super) level: LimitLevel,
@@ -53,7 +53,7 @@ pub(super) fn limiters(job: &AcceptedJob) -> Vec<(Limiter, u32)> {
 pub(super) struct Rules(Vec<LimitRule>);
 
 impl Rules {
-    /// Applies an effect. Returns `true` if the effect sets or deletes a rule.
+    /// Updates the limit rules from one effect of a log entry. Returns `true` if the effect sets or deletes a rule.
     pub(super) fn follow(&mut self, effect: &Effect) -> bool {
         let selector = match effect {
             Effect::Limit(rule) => &rule.selector,
@@ -78,7 +78,8 @@ impl Rules {
     }
 }
 
-/// Identifies a limiter in external checks.
+/// Identifies the limiter of the cluster or of one tenant, queue, kind or limit key by interned names, for the checks
+/// that read only the records of clients and workers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct ExternalLimiter {
     pub(super) level: LimitLevel,
@@ -86,12 +87,12 @@ pub(super) struct ExternalLimiter {
     pub(super) name: NameNo,
 }
 
-/// The point from which a rule is definitely active.
+/// The point in a test run from which a limit rule is known to be active.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ActiveSince {
-    /// When the call that set the rule was acknowledged.
+    /// When the call that set the limit rule was acknowledged.
     at: Stamp,
-    /// The log index of that call, if the response contained one.
+    /// The log index of the call that set the limit rule, if its response contained one.
     index: Option<u64>,
 }
 
@@ -104,7 +105,7 @@ impl ActiveSince {
         }
     }
 
-    /// Returns whether the rule was active before the attempt was granted.
+    /// Returns whether the limit rule was active before the attempt's lease was granted.
     ///
     /// The attempt's start time cannot decide this, because a worker may receive a lease long after it was granted. The
     /// fencing token contains the log index of the grant. If the rule's index is unknown, the job must have been
@@ -117,7 +118,8 @@ impl ActiveSince {
     }
 }
 
-/// Finds the rules that, according to the clients' calls, were definitely active from some point on.
+/// Finds the limit rules that, according to the clients' calls, were active and unchanged from some point until the end
+/// of a test run.
 pub(super) struct StableRules<'f> {
     facts: &'f Facts,
     none: NameNo,

@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use crate::facts::{Facts, Fast};
 use crate::history::{Effect, Id, JobState};
 
-/// The states of each job, in log order. Empty if the history has no server records.
+/// The sequence of states of each job, with their log indexes. Empty if the nodes recorded no log entries in the test
+/// run.
 pub(super) struct Timelines(HashMap<Id, Vec<(u64, JobState)>, Fast>);
 
 impl Timelines {
@@ -24,7 +25,7 @@ impl Timelines {
         Self(states)
     }
 
-    /// Returns empty timelines, for a history with no reads or watches to check.
+    /// Returns timelines without any jobs, for a test run with no reads or watches to check.
     pub(super) fn empty() -> Self {
         Self(HashMap::default())
     }

@@ -1,4 +1,5 @@
-//! The `judge` and `generate` subcommands.
+//! The `judge` subcommand, which checks a recorded test history against the invariants, and `generate`, which writes a
+//! synthetic history.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};

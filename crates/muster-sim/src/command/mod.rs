@@ -1,4 +1,4 @@
-//! The subcommands.
+//! The subcommands of `muster-sim`.
 
 mod judge;
 mod run;

@@ -1,4 +1,4 @@
-//! The `run` subcommand.
+//! The `run` subcommand, which runs the simulator for a range of seeds and reports the failures.
 
 use std::fs::File;
 use std::io::{BufWriter, IsTerminal, Write};
@@ -17,7 +17,7 @@ use crate::args::Run;
 const TERMINAL_PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 const FILE_PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Totals over all seeds.
+/// The statistics and failures of the simulator's runs, summed over all seeds.
 #[derive(Default)]
 struct Totals {
     seeds: u64,

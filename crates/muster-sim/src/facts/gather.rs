@@ -1,10 +1,10 @@
-//! Builds the fact tables from records.
+//! Builds the tables that the invariant checkers read from the records of a test run.
 
 use crate::facts::*;
 use crate::history::*;
 
 impl Facts {
-    /// Adds the record at line `line` of the history.
+    /// Adds one record of a test run to the tables. `line` is its line number in the history file.
     pub fn see(&mut self, line: Line, record: Record) {
         self.records += 1;
         match record {
@@ -378,8 +378,8 @@ impl Facts {
         self.applied.push((line, applied));
     }
 
-    /// A worker is not told that its children were rejected, so its report of success is replaced by the real outcome. I41
-    /// checks the rejection itself.
+    /// Replaces a worker's recorded report of success with the real outcome if the cluster rejected the attempt's child
+    /// jobs, because the worker is not notified of that. The checker for child jobs (I41) verifies the rejection.
     fn apply_rejection(&mut self, effect: &mut Effect) {
         match effect {
             Effect::ChildrenRejected { job, fence, how, .. } => {

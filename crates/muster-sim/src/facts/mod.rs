@@ -1,4 +1,4 @@
-//! The facts of one history, in tables shared by all checkers.
+//! The records of one test run, in tables shared by all invariant checkers.
 //!
 //! Names and ids are interned, a call and its completion share a row, and duplicate reports are merged, so a million
 //! operations fit in a few hundred megabytes.
@@ -13,24 +13,25 @@ pub use crate::facts::intern::{Fast, Interner};
 pub use crate::facts::tables::*;
 use crate::history::{Applied, Effect, Fault, FaultKind, Header, How, Id, Leader, Micros, Name, OperationKind, Record};
 
-/// The maximum difference between clocks that no fault has moved: a quarter of a second.
+/// The maximum difference between the clocks in a test run, unless an injected fault has moved them: a quarter of a
+/// second.
 const EARLY_TOLERANCE: Micros = 250_000;
 
-/// The contents of a history, organised into tables.
+/// The records of one test run, organised into tables for the invariant checkers.
 pub struct Facts {
-    /// The description of the run.
+    /// The header of the test run's history, which describes the run and its requirements.
     pub header: Header,
     /// The number of records read.
     pub records: u64,
     pub(crate) job_numbers: Interner<Id>,
     pub(crate) name_numbers: Interner<Name>,
-    /// Calls in the order of their invocations.
+    /// All client calls of the test run, in the order in which they were made.
     pub calls: Vec<Call>,
     /// The jobs that clients submitted, through any kind of call.
     pub job_requests: Vec<JobRequest>,
-    /// Reads of individual jobs.
+    /// The clients' reads of individual jobs.
     pub reads: Vec<Read>,
-    /// Reads of job counts.
+    /// The clients' reads of the job counts of a tenant or queue.
     pub count_reads: Vec<CountRead>,
     /// Calls that cancel a job.
     pub cancels: Vec<Cancel>,
@@ -38,23 +39,24 @@ pub struct Facts {
     pub pauses: Vec<Pause>,
     /// Calls that set or delete a limit rule.
     pub rules: Vec<RuleChange>,
-    /// Calls whose arguments appear only in the log, each with the name of its target.
+    /// The client calls whose arguments appear only in the log, each as its index in `calls` and the name of its
+    /// target, such as a batch id.
     others: Vec<(u32, Name)>,
     /// The limit keys of submitted jobs, each with the number of tokens that a start costs.
     pub limit_keys: Vec<(NameNo, u32)>,
-    /// Attempts, as observed by workers.
+    /// The attempts of all jobs, as recorded by the workers that ran them.
     pub attempts: Vec<Attempt>,
-    /// Writes to the fenced resource.
+    /// The writes that job handlers made to the test's external resource, which rejects stale fencing tokens.
     pub writes: Vec<Write>,
-    /// Calls that open a watch.
+    /// The client calls that open a stream of job changes.
     pub watches: Vec<Watch>,
-    /// The changes and progress markers that watches delivered.
+    /// The job changes and progress markers that clients received on their watch streams.
     pub watched: Vec<Delivery>,
-    /// Leader changes.
+    /// The records of which node led in which Raft term.
     pub leaders: Vec<(Line, Leader)>,
-    /// The entries that each node applied, without their effects.
+    /// A record of each log entry that each node applied. Their effects are stored once, in `entries`.
     pub applied: Vec<(Line, Applied)>,
-    /// The effects of each log index. Empty if the history has no server records.
+    /// The log entries and what each of them did, by log index. Empty if the nodes recorded no entries.
     pub entries: BTreeMap<u64, Entry>,
     /// The lines of each pair of records in which two nodes report different effects for the same entry.
     pub conflicting_effects: Vec<(Line, Line)>,
@@ -62,7 +64,7 @@ pub struct Facts {
     pub faults: Vec<(Line, Fault)>,
     /// When the last fault was healed, if the run recorded it.
     pub healed: Option<Micros>,
-    /// The final scan.
+    /// The scan of all jobs, counts and nodes at the end of the test run.
     pub last: FinalScan,
     open: HashMap<(u32, u32), u32, Fast>,
     attempt_of: HashMap<(u64, u32), u32, Fast>,
@@ -113,22 +115,23 @@ impl Facts {
         facts
     }
 
-    /// Returns the number of jobs in the history. Jobs are numbered from 0.
+    /// Returns the number of distinct jobs in the test run. Their interned numbers start at 0.
     pub fn jobs(&self) -> usize {
         self.job_numbers.len()
     }
 
-    /// Returns the id of the job with this number.
+    /// Returns the id of the job with this interned number.
     pub fn id(&self, job: JobNo) -> Id {
         self.job_numbers.get(job).copied().unwrap_or_default()
     }
 
-    /// Returns the number of a job, if it appears in the history.
+    /// Returns the interned number of the job with this id, or `None` if no client, worker or final scan recorded the
+    /// job.
     pub fn job(&self, id: Id) -> Option<JobNo> {
         self.job_numbers.find(&id)
     }
 
-    /// Returns the name with this number.
+    /// Returns the tenant, queue, kind or key name that was interned as this number.
     pub fn name(&self, name: NameNo) -> &str {
         self.name_numbers.get(name).map_or("", |name| name)
     }
@@ -157,18 +160,18 @@ impl Facts {
         of
     }
 
-    /// Returns the call with this number.
+    /// Returns the client call at this index of `calls`.
     pub fn call(&self, call: u32) -> &Call {
         &self.calls[call as usize]
     }
 
-    /// Returns the target and the line of each acknowledged call of this kind.
+    /// Returns the target, such as an event id, and the history line of each acknowledged client call of this kind.
     pub fn acknowledged(&self, kind: OperationKind) -> impl Iterator<Item = (&Name, Line)> {
         let calls = self.acknowledged_calls(kind);
         calls.map(|(what, call)| (what, call.invoked.line))
     }
 
-    /// Returns the acknowledged calls of this kind, each with the name of its target.
+    /// Returns the acknowledged client calls of this kind, each with the name of its target, such as a batch id.
     pub fn acknowledged_calls(&self, kind: OperationKind) -> impl Iterator<Item = (&Name, &Call)> {
         let calls = self.others.iter().map(|(call, what)| (what, self.call(*call)));
         calls.filter(move |(_, call)| (call.kind, call.end) == (kind, End::Ok))
@@ -199,7 +202,7 @@ impl Facts {
         })
     }
 
-    /// Returns the jobs that `select` extracts from the effects in the log.
+    /// Returns the job ids that `select` extracts from the recorded effects of all log entries.
     pub fn jobs_with(&self, select: impl Fn(&Effect) -> Option<Id>) -> HashSet<Id, Fast> {
         self.entries
             .values()
@@ -208,15 +211,15 @@ impl Facts {
             .collect()
     }
 
-    /// Returns whether a fault moved a node's clock, in which case replicated time cannot be compared with the
-    /// recording clock.
+    /// Returns whether an injected fault moved a node's clock, in which case the log's timestamps cannot be compared
+    /// with the test's clock.
     pub fn clocks_moved(&self) -> bool {
         let moved = |fault: &Fault| matches!(fault.kind, FaultKind::ClockJump | FaultKind::Days);
         self.faults.iter().any(|(_, fault)| moved(fault))
     }
 
     /// Returns how many microseconds early an event may appear to be if no clock was moved. This is stricter than the
-    /// general tolerance, because slow deliveries can make an event late but never early.
+    /// test run's tolerance for lateness, because slow deliveries can make an event late but never early.
     pub fn early_tolerance(&self) -> Micros {
         self.header.slack_us.min(EARLY_TOLERANCE)
     }

@@ -1,7 +1,8 @@
 //! Deliberate bugs in the simulated log, which models the guarantees of the store and Raft. A checker must detect each
 //! one.
 
-/// A bug in the replicated log, in reads or in restarts.
+/// A bug that the simulator can deliberately introduce into replication, reads or restarts, to prove that a checker
+/// detects it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogBug {
     /// An entry counts as committed when one node has it.
@@ -25,7 +26,7 @@ pub enum LogBug {
 }
 
 impl LogBug {
-    /// All bugs.
+    /// Every bug that the simulator can introduce.
     pub const ALL: [Self; 9] = [
         Self::AckBeforeQuorum,
         Self::VoteIgnoresLog,

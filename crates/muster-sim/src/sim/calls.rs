@@ -1,4 +1,4 @@
-//! Turns the actions of the workload into commands, as the API does.
+//! Turns the actions of the test workload into state machine commands, as the API does.
 
 use muster_core::{
     BatchCommand, CancelCommand, Command, DebugCommand, EventCommand, HistoryCommand, JobFilter, LogIndex,
@@ -10,11 +10,13 @@ use crate::sim::profile::TENANTS;
 use crate::sim::world::World;
 use crate::workload::{Action, Target};
 
-/// An operation and the command that performs it. A read has no command.
+/// A simulated client call: the operation that is recorded for the checkers, and the command that performs it. A read
+/// has no command.
 pub(super) type Call = (Operation, Option<Command>);
 
 impl World<'_> {
-    /// Returns the call for an action, or a read if the action has no object.
+    /// Converts a workload action to a client call. Falls back to listing jobs if the action has nothing to act on,
+    /// such as a redrive when no job is dead.
     pub(super) fn call(&mut self, action: Action) -> Call {
         self.try_call(action).unwrap_or_else(|| {
             let (tenant, queue) = (TENANTS[0].into(), None);

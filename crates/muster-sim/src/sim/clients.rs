@@ -22,7 +22,7 @@ const CALL_TIMEOUT: Micros = 250_000;
 /// The maximum number of retries of a call whose outcome is unknown.
 const RETRIES_MAX: u32 = 5;
 
-/// A call in progress.
+/// The call that a simulated client is currently making or retrying.
 #[derive(Clone)]
 struct Current {
     operation: Operation,
@@ -36,7 +36,7 @@ struct Current {
 
 pub(crate) struct Client {
     planned: VecDeque<PlannedCall>,
-    /// Actions that prepare or end the run.
+    /// Administrative actions that prepare or end the run. The client performs them before its planned calls.
     actions: VecDeque<Action>,
     calls: u32,
     current: Option<Current>,
@@ -58,7 +58,7 @@ impl Client {
     }
 }
 
-/// Returns whether the command is a replay. The history records a replay without its job.
+/// Returns whether the command replays a finished job. The test history records such a call without the new job's id.
 fn is_replay(command: &Command) -> bool {
     matches!(command, Command::Redrive { spec, .. } if spec.origin == JobOrigin::Replay)
 }
@@ -192,7 +192,7 @@ impl World<'_> {
         self.administer(set_up(&mut Rng::new(self.options.seed ^ 0x5e7)));
     }
 
-    /// Resumes every queue and kind and deletes every rollout, so that the run can drain.
+    /// Resumes every queue and kind and deletes every rollout, so that all remaining jobs can finish.
     pub(crate) fn resume_all(&mut self) {
         let resumes = TENANTS.iter().flat_map(|tenant| PROFILE.resume(tenant));
         self.administer(resumes.chain(PROFILE.delete_rollouts()).collect());
@@ -243,8 +243,8 @@ impl World<'_> {
         )
     }
 
-    /// Searches the finished jobs before a proposal, as the API does. Returns `None` if the search already answered the
-    /// call.
+    /// Searches the finished jobs for a duplicate of the command's job or event, or for the job that it cancels, as the
+    /// API does before a proposal. Returns the command to propose, or `None` if the search already answered the call.
     pub(crate) fn search_history(
         &mut self,
         leader: usize,
@@ -317,7 +317,8 @@ impl World<'_> {
         row.map(|row| &**row)
     }
 
-    /// Responds from the leader's state, provided that the leader has a quorum and has applied all committed entries.
+    /// Sends a client a response that was computed from the leader's state, provided that the leader has a quorum and
+    /// has applied all committed entries.
     fn answer_read(&mut self, leader: usize, origin: Origin, outcome: Outcome) {
         let applied = self.nodes[leader].applied();
         if self.leader_with_quorum() == Some(leader) && applied >= self.ready_from && applied >= self.commit {

@@ -1,11 +1,12 @@
-//! Starts and heals faults, and records whether they took effect.
+//! Injects and heals faults in the simulator, and records whether they took effect.
 
 use crate::history::{Fault, FaultKind, Micros, Record};
 use crate::sim::script::Mode;
 use crate::sim::world::{RunningFault, SimEvent, World};
 use crate::workload::Rng;
 
-/// The minimum length of an outage, which exceeds every lease, session and attempt timeout.
+/// The minimum length of a simulated outage of the whole cluster, which exceeds every lease, session and attempt
+/// timeout.
 const OUTAGE: Micros = 2_500_000;
 const DAY_MS: u64 = 86_400_000;
 
@@ -91,7 +92,8 @@ impl World<'_> {
         self.after(length, SimEvent::FaultEnd(number));
     }
 
-    /// Returns the size of a clock jump, in milliseconds.
+    /// Returns how far the scripted fault at index `number` moves a node's clock, in milliseconds, forwards or
+    /// backwards.
     fn jump(&self, number: usize) -> i64 {
         let mut rng = Rng::new(self.script.faults[number].seed ^ 2);
         let far = match (self.options.mode, rng.below(10)) {

@@ -5,7 +5,8 @@ use muster_core::{Core, JobRow, JobSpec, Removed};
 use crate::sim::world::World;
 
 impl World<'_> {
-    /// Searches the history for an event, as far as the core may have forgotten it. The core detects more recent duplicates.
+    /// Returns whether an event was already published, among the events old enough that the state machine may have
+    /// forgotten them. The state machine itself detects more recent duplicates.
     pub(super) fn was_published(&self, leader: usize, call: &mut JobSpec) -> bool {
         call.history_searched = self.nodes[leader].core.meta().ended_floor;
         let mut forgotten = self
@@ -15,7 +16,8 @@ impl World<'_> {
         forgotten.any(|row| row.spec.idempotency_key == call.idempotency_key)
     }
 
-    /// Returns whether a finished job is still visible on the node with this core.
+    /// Returns whether a finished job is still in the job history of the node whose state machine is `core`, given
+    /// retention and purges.
     pub(super) fn is_retained(&self, core: &Core, row: &JobRow) -> bool {
         let mut leaves_at = row.leaves_at;
         for removal in self

@@ -18,12 +18,12 @@ use crate::workload::mix;
 const BEAT: Micros = 10_000;
 const FLUSH_AFTER: Micros = 1_500;
 const ELECTION_AFTER: Micros = 150_000;
-/// The average number of entries between recounts.
+/// The number of log entries between two checks of a simulated node's counters and indexes against its jobs.
 const RECOUNT_EVERY: u64 = 211;
-/// The time after which a silent session is considered lost, in milliseconds.
+/// The time after which a silent worker session is considered lost, in milliseconds.
 pub(crate) const TTL_MS: u64 = 1_500;
 
-/// A log entry.
+/// An entry of the simulated Raft log.
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) term: u64,
@@ -94,7 +94,8 @@ impl World<'_> {
         }
     }
 
-    /// Elects an eligible node other than `not`. Returns `false` if there is none.
+    /// Holds a simulated election among the nodes other than `not`, and makes the winner the leader. Returns `false` if
+    /// no node can win.
     pub(crate) fn vote(&mut self, not: Option<usize>) -> bool {
         let quorum = self.nodes.len() / 2 + 1;
         let mut eligible: Vec<usize> = Vec::new();
@@ -352,7 +353,8 @@ impl World<'_> {
         self.checkpoint_and_recount(node, index);
     }
 
-    /// Periodically writes a checkpoint and recounts the node's state.
+    /// At intervals of log indexes, writes a simulated node's changed rows to its disk and checks the invariants of its
+    /// state machine.
     fn checkpoint_and_recount(&mut self, node: usize, index: LogIndex) {
         // The interval varies by seed, and by node so that the nodes write their checkpoints at different indexes.
         let every = (12 << (self.options.seed % 5)) + 7 * node as u64;
@@ -373,7 +375,8 @@ impl World<'_> {
         }
     }
 
-    /// Delivers an event of the core to its worker or to the simulated history.
+    /// Delivers an event from a node's state machine to the simulated worker that it concerns, or to the simulated
+    /// history of finished jobs.
     fn route(&mut self, node: usize, index: LogIndex, first: bool, event: Event) {
         match event {
             Event::Assigned(assignment) => {
@@ -459,7 +462,8 @@ impl World<'_> {
     }
 }
 
-/// Swaps the replies to the first two accepted jobs.
+/// Swaps the replies to the first two accepted enqueues of an entry, which implements the deliberate bug
+/// `RepliesSwapped`.
 fn swap_replies(replies: &mut [Reply]) {
     let accepted = replies
         .iter()

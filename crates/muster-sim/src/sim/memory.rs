@@ -2,7 +2,7 @@
 
 use crate::sim::world::World;
 
-/// The bytes that live jobs may use in a run with a memory limit. A few hundred calls reach it.
+/// The bytes that live jobs may use in a simulator run with a memory limit. A few hundred client calls reach it.
 const BUDGET: u64 = 100_000;
 /// The simulated `memory_limit`. As on a real node, live jobs get four fifths of it.
 const LIMIT: u64 = BUDGET / 4 * 5;
@@ -13,7 +13,7 @@ impl World<'_> {
         if self.options.limits_memory() { BUDGET } else { 0 }
     }
 
-    /// Fails the run if a node exceeds the limit.
+    /// Fails the simulator run if a node's state exceeds the memory limit.
     pub(super) fn check_memory(&mut self, node: usize) {
         let used = self.nodes[node].core.memory();
         if self.memory_budget() != 0 && used > LIMIT {
@@ -23,7 +23,8 @@ impl World<'_> {
         }
     }
 
-    /// Checks a node that has restored its state from a checkpoint or a snapshot.
+    /// Checks the memory use of a node that has just restored its state from a checkpoint or a snapshot, and counts
+    /// restarts that happen near the limit.
     pub(super) fn check_restored_memory(&mut self, node: usize) {
         self.check_memory(node);
         let is_near = self.memory_budget() != 0 && self.nodes[node].core.memory() > BUDGET / 4 * 3;

@@ -35,14 +35,14 @@ pub use crate::sim::world::Stats;
 
 /// The simulated time after the last fault at which a run is abandoned.
 const GIVE_UP_AFTER: Micros = 3 * DRAIN_BOUND;
-/// The number of beats between checks of whether the cluster has drained.
+/// The number of simulated Raft heartbeats between checks of whether all jobs have finished.
 const DRAIN_CHECK_EVERY: u64 = 20;
 
-/// The result of a run.
+/// The result of one simulator run.
 pub struct Outcome {
-    /// The statistics of the run.
+    /// The numbers of calls, commands and faults in the run, and its simulated duration.
     pub stats: Stats,
-    /// The verdicts, if the checkers were run.
+    /// The results of the invariant checkers, if they were run.
     pub tally: Option<Tally>,
     /// The failures that the simulator itself detected: diverging states, incorrect counts and panics.
     pub failures: Vec<String>,
@@ -73,12 +73,12 @@ impl Outcome {
     }
 }
 
-/// Runs one seed, with a bug in the log if one is given.
+/// Runs the simulation for one seed, with a deliberate bug in the simulated log if one is given.
 pub fn run(options: Options, bug: Option<LogBug>) -> Outcome {
     run_script(options, Script::draw(&options), bug, None)
 }
 
-/// Runs one seed and writes its history.
+/// Runs the simulation for one seed, and writes the records of the run to `history`.
 pub fn record(options: Options, bug: Option<LogBug>, history: &mut dyn Write) -> Outcome {
     let options = Options {
         judged: true,
@@ -87,7 +87,8 @@ pub fn record(options: Options, bug: Option<LogBug>, history: &mut dyn Write) ->
     run_script(options, Script::draw(&options), bug, Some(history))
 }
 
-/// Runs a script, and reports a panic in the core as an ordinary failure.
+/// Runs the simulation for a script of calls and faults, and reports a panic in the state machine as an ordinary
+/// failure.
 fn run_script(options: Options, script: Script, bug: Option<LogBug>, copy: Option<&mut dyn Write>) -> Outcome {
     let run = std::panic::AssertUnwindSafe(|| live(options, script, bug, copy));
     std::panic::catch_unwind(run).unwrap_or_else(|panic| {

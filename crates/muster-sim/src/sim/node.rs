@@ -1,4 +1,4 @@
-//! A simulated node: a core, its stored rows and its prefix of the log.
+//! A simulated node: its state machine, the rows that it has stored on disk, and its prefix of the log.
 
 use std::collections::HashMap;
 
@@ -7,7 +7,7 @@ use muster_core::{Core, LogIndex, Row, RowKey, StatsRow, StatsScope};
 use crate::facts::Fast;
 use crate::sim::bug::LogBug;
 
-/// The number of entries that a node loses in a crash if it does not sync.
+/// The number of log entries that a simulated node loses in a crash under the deliberate bug `SyncSkipped`.
 const UNSYNCED: LogIndex = 8;
 
 type Rows = HashMap<RowKey, Row, Fast>;
@@ -28,9 +28,9 @@ pub(crate) struct Node {
     /// The highest log index that the node knows to be committed.
     pub(crate) committed: LogIndex,
     pub(crate) core: Core,
-    /// The rows on the node's disk.
+    /// The node's state as of its last checkpoint, as the rows stored on its simulated disk.
     rows: Rows,
-    /// The statistics of the closed minutes on the node's disk, oldest first.
+    /// The job statistics of the completed minutes on the node's simulated disk, oldest first.
     minutes: Vec<StatsRow>,
     /// The applied index when the process started.
     pub(crate) applied_at_start: LogIndex,
@@ -63,7 +63,8 @@ impl Node {
         self.core.meta().applied
     }
 
-    /// Writes the changed rows. If `compare` is set, also verifies that the stored rows equal the state.
+    /// Writes the changed rows of the node's state to its simulated disk. If `compare` is set, also verifies that the
+    /// stored rows equal the state.
     pub(crate) fn checkpoint(&mut self, compare: bool) -> Result<(), String> {
         let changes = self.core.take_changes();
         for minute in &changes.minutes {
@@ -97,7 +98,7 @@ impl Node {
         ))
     }
 
-    /// Returns the statistics of all minutes, including the open one, oldest first.
+    /// Returns the node's job statistics for every minute, including the current one, oldest first.
     pub(crate) fn statistics(&self) -> Vec<StatsRow> {
         let stored = self.minutes.last().map_or(0, |row| row.minute);
         let recent = self.core.recent_stats(StatsScope::EveryTenant).after(stored);

@@ -5,8 +5,9 @@ use muster_core::{Command, JobId, LeaseId, Name, Note, Progress, Step, StepRepor
 
 use crate::workload::Rng;
 
-/// Returns the next note or step of an attempt whose progress is about `parts`. Some notes report less progress than
-/// before, and some steps are repeated with a different result.
+/// Returns a random command from a running attempt whose progress is about `parts`: either a heartbeat, which may carry
+/// progress and a checkpoint, or a completed step. Some heartbeats report less progress than before, and some steps are
+/// repeated with a different result.
 pub(super) fn next_note(
     tenant: &Name,
     (job, lease): (JobId, LeaseId),

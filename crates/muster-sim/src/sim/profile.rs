@@ -1,4 +1,4 @@
-//! The simulator's profile of the workload, and the calls that prepare and end a run.
+//! The tenants, queues, kinds and limits of the simulator's workload, and the calls that set them up.
 
 use muster_core::LimitLevel;
 
@@ -8,7 +8,8 @@ pub(crate) const TENANTS: [&str; 4] = ["default", "acme", "umbra", "zeta"];
 pub(crate) const QUEUES: [&str; 3] = ["mail", "media", "index"];
 pub(crate) const KINDS: [&str; 3] = ["resize", "send", "scan"];
 
-/// The first [`INITIAL_LIMITS`] rules exist from the start.
+/// The level, tenant pattern and name pattern of each limit rule that the simulated workload can set. The first
+/// [`INITIAL_LIMITS`] rules exist from the start.
 const LIMITS: [Selector; 14] = [
     (LimitLevel::Tenant, "acme", "*"),
     (LimitLevel::Tenant, "umbra", "*"),
@@ -27,7 +28,8 @@ const LIMITS: [Selector; 14] = [
 ];
 const INITIAL_LIMITS: usize = 6;
 
-/// Simulated workers derive the outcome of an attempt from its fencing token, so kinds differ only in their timeouts.
+/// Defines a job kind for the simulated workload. Simulated workers derive the outcome of an attempt from its fencing
+/// token, so kinds differ only in their timeouts.
 const fn kind(name: &'static str, weight: u64, times_out: bool, heartbeat_timeout: u64) -> Kind {
     Kind {
         name,
@@ -62,7 +64,7 @@ pub(crate) static PROFILE: Profile = Profile {
     payload_bytes: 22,
 };
 
-/// Creates the tenants and the initial limit rules.
+/// Returns the workload actions that create the tenants and the initial limit rules.
 pub(super) fn set_up(rng: &mut Rng) -> Vec<Action> {
     let mut actions = Vec::from(TENANTS.map(|tenant| PROFILE.tenant_settings(tenant, rng)));
     actions.extend(LIMITS[..INITIAL_LIMITS].iter().map(|limit| PROFILE.limit(*limit, rng)));

@@ -13,7 +13,8 @@ use crate::sim::calls::Call;
 use crate::sim::world::{Origin, World};
 use crate::workload::Target;
 
-/// Stores or copies the large payload of a job, if it has one, and leaves only the reference in the job.
+/// Simulates uploading a job's large payload, if it has one, by dropping the data and leaving only the reference in the
+/// job.
 pub(super) fn upload(spec: &mut JobSpec, now: Timestamp) {
     if let Some(blob) = spec.extras.as_mut().and_then(|extras| extras.blob.as_mut()) {
         (blob.job, blob.stored_at) = (spec.id, now);

@@ -1,4 +1,4 @@
-//! The final scan of a simulated run.
+//! Records the state of all jobs and nodes at the end of a simulator run, for the invariant checkers.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Simulated schedules. They exist from the first entry and are deleted before the run drains.
+//! Simulated schedules. They exist from the first log entry, and are deleted before the run waits for all jobs to
+//! finish.
 
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use muster_core::{CatchUp, Command, JobId, Name, Overlap, ScheduleCommand, Sched
 use crate::sim::profile::{PROFILE, TENANTS};
 use crate::sim::world::{Origin, World};
 
-/// The shortest period allowed, because most runs last only a few seconds.
+/// The interval of the simulated schedules. It is the shortest one allowed, because most runs last only a few seconds.
 pub(super) const PERIOD_MS: u64 = 1_000;
 const SCHEDULES: [(&str, Overlap, u64); 3] = [
     ("skips", Overlap::Skip, 0),
@@ -47,7 +48,8 @@ pub(super) fn first() -> impl Iterator<Item = (Command, Origin)> {
 }
 
 impl World<'_> {
-    /// Proposes the ticks that are due. The proposal is sometimes duplicated, as if its outcome had been unknown.
+    /// Proposes the runs of the simulated schedules that are due. The proposal is sometimes duplicated, as if its
+    /// outcome had been unknown.
     pub(super) fn tick_schedules(&mut self, leader: usize) {
         let core = &self.nodes[leader].core;
         let now = self.clock(leader).max(core.meta().now);
@@ -62,7 +64,7 @@ impl World<'_> {
         }
     }
 
-    /// Deletes the schedules, so that no new jobs appear and the run can drain.
+    /// Deletes the simulated schedules, so that no new jobs appear and all remaining jobs can finish.
     pub(super) fn end_schedules(&mut self, leader: usize) {
         if self.nodes[leader].core.schedules() == 0 {
             return;

@@ -5,49 +5,52 @@ use crate::history::{FaultKind, Micros};
 use crate::sim::schedules::PERIOD_MS;
 use crate::workload::Rng;
 
-/// The kind of run, which determines when faults are injected and whether the cluster must drain.
+/// The kind of simulator run, which determines when faults are injected and whether all jobs must finish at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Faults continue until the end, and then the state is scanned.
+    /// Faults continue until the end of the run, and only the invariants are checked. Jobs need not finish.
     Safety,
-    /// Faults stop after half of the calls, and then the cluster must drain.
+    /// Faults stop after half of the calls, and then all jobs must finish.
     Liveness,
-    /// Instead of each call, the leader is killed at a schedule tick. The cluster must then drain.
+    /// Instead of each client call, the leader is killed at the moment that a schedule is due to fire. All jobs must
+    /// then finish.
     Ticks,
 }
 
-/// The parameters of a run.
+/// The parameters of one simulator run.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// The seed, which determines the whole run.
     pub seed: u64,
     /// The number of client calls.
     pub calls: u64,
-    /// The kind of run.
+    /// When the run injects faults, and whether all jobs must finish at the end.
     pub mode: Mode,
-    /// Whether to record and check the history. Otherwise only the state hashes are compared.
+    /// Whether to record the run and check the invariants against it. Otherwise only the nodes' state hashes are
+    /// compared.
     pub judged: bool,
     /// Whether a checked run also periodically recounts the core's state and compares it with the stored rows.
     pub recounts: bool,
 }
 
 impl Options {
-    /// Returns whether the nodes have a memory limit.
+    /// Returns whether the simulated nodes have a memory limit in this run, which is the case for about one seed in
+    /// five.
     pub(crate) fn limits_memory(&self) -> bool {
         self.seed % 5 == 3 && self.mode != Mode::Ticks
     }
 }
 
-/// A call that a client will make.
+/// A call that a simulated client will make.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PlannedCall {
-    /// The earliest time of the call.
+    /// The earliest simulated time at which the client makes the call.
     pub(crate) at: Micros,
     pub(crate) client: u32,
     pub(crate) seed: u64,
 }
 
-/// A fault to be injected.
+/// A fault that the simulator will inject, with its start time and length.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PlannedFault {
     pub(crate) at: Micros,
@@ -56,16 +59,16 @@ pub(crate) struct PlannedFault {
     pub(crate) seed: u64,
 }
 
-/// All calls and faults of a run.
+/// All client calls and faults of a simulator run, generated from its seed in advance.
 #[derive(Clone, Debug)]
 pub(crate) struct Script {
     pub(crate) calls: Vec<PlannedCall>,
     pub(crate) faults: Vec<PlannedFault>,
 }
 
-/// The number of clients, excluding the client that sets up the tenants.
+/// The number of simulated clients, excluding the client that sets up the tenants.
 pub(crate) const CLIENTS: u32 = 16;
-/// The average time between two calls.
+/// The average simulated time between two client calls.
 const CALL_EVERY: Micros = 1_500;
 
 /// The faults to choose from. A fault that is listed twice is twice as likely.
@@ -132,8 +135,8 @@ impl Script {
         Self { calls, faults }
     }
 
-    /// Plans one kill per tick. Each occurs before the tick is proposed, during its replication, or before all nodes
-    /// know that it is committed.
+    /// Plans a script that kills the leader each time that a schedule is due to fire. Each kill occurs before the
+    /// firing is proposed, during its replication, or before all nodes know that it is committed.
     fn on_ticks(kills: u64, rng: &mut Rng) -> Self {
         let faults = (1..=kills).map(|tick| PlannedFault {
             at: tick * PERIOD_MS * 1_000 - 300 + rng.below(1_500),

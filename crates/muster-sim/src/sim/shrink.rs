@@ -1,13 +1,13 @@
-//! Minimises a failing script by bisecting its faults and calls while the same checker still fails.
+//! Minimises a failing simulator run by removing faults and calls from its script while the same checker still fails.
 
 use crate::sim::bug::LogBug;
 use crate::sim::script::{Options, Script};
 use crate::sim::{Outcome, run_script};
 
-/// The maximum number of runs used to shrink one script.
+/// The maximum number of simulator runs used to minimise one failing script.
 const RUNS_MAX: u32 = 300;
 
-/// The result of shrinking a failing run.
+/// The result of minimising a failing simulator run to the calls and faults that reproduce the failure.
 pub struct Shrunk {
     /// The number of runs that shrinking took.
     pub runs: u32,
@@ -19,7 +19,8 @@ pub struct Shrunk {
     pub outcome: Outcome,
 }
 
-/// Shrinks the script of a failing seed. Returns `None` if the seed does not fail.
+/// Minimises the calls and faults of a failing simulator seed while preserving the failure. Returns `None` if the seed
+/// does not fail.
 pub fn shrink(options: Options, bug: Option<LogBug>) -> Option<Shrunk> {
     let whole = Script::draw(&options);
     let outcome = run_script(options, whole.clone(), bug, None);
@@ -50,7 +51,8 @@ pub fn shrink(options: Options, bug: Option<LogBug>) -> Option<Shrunk> {
     })
 }
 
-/// Removes successively smaller chunks from one list of the script, and keeps each removal that preserves the failure.
+/// Removes successively smaller chunks from a failing script's list of calls or faults, and keeps each removal that
+/// preserves the failure.
 fn remove_chunks<T: Clone>(
     best: &mut (Script, Outcome),
     fails: &mut impl FnMut(&Script) -> (bool, bool, Outcome),

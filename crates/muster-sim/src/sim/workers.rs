@@ -20,7 +20,7 @@ const WORKERS: usize = 6;
 const REPORT_TIMEOUT: Micros = 300_000;
 const REPORTS_MAX: u32 = 8;
 
-/// An attempt that is running, or whose report has not been acknowledged yet.
+/// An attempt that a simulated worker is running, or whose report has not been acknowledged yet.
 struct Run {
     job: JobId,
     tenant: Name,
@@ -51,32 +51,38 @@ pub(crate) struct Worker {
     opened: bool,
     credit_total: u64,
     runs: BTreeMap<u64, Run>,
-    /// Suspects whose start has not been confirmed yet, by fencing token.
+    /// The assigned jobs that are suspected of crashing workers and may not start until the cluster has accepted this
+    /// worker's confirmation, by fencing token.
     suspects: BTreeMap<u64, Box<Assignment>>,
 }
 
-/// An action of a worker, or a message that it receives.
+/// An action of a simulated worker, or a message that it receives.
 #[derive(Clone, Debug)]
 pub(crate) enum WorkerEvent {
-    /// The given incarnation of the worker connects.
+    /// The worker connects to a node, unless it has been killed since this incarnation of its process.
     Connect(u64),
-    /// The session was opened or rejected.
+    /// The worker learns whether its session was opened (`true`), or was rejected or timed out (`false`).
     Opened(SessionId, bool),
     /// The worker receives a job.
     Start(Box<Assignment>),
-    /// The worker sends or resends the confirmation of a suspect's start.
+    /// The worker confirms to the cluster, or confirms again, that it is starting the attempt with this fencing token,
+    /// whose job is suspected of crashing workers.
     Confirm(u64),
-    /// The confirmation was accepted or rejected.
+    /// The worker learns whether the cluster accepted its confirmation that the attempt with this fencing token is
+    /// starting.
     Confirmed(u64, bool),
-    /// The handler with this fencing token sends a note, and repeats that at the given interval.
+    /// The handler with this fencing token sends a heartbeat, progress report or step, and repeats that at the given
+    /// interval.
     SendNote(u64, Micros),
-    /// A handler returns. The fields are the incarnation and the fencing token.
+    /// A handler returns. The fields are the incarnation of the worker's process and the attempt's fencing token.
     Done(u64, u64),
-    /// The worker sends or resends a report. The fields are the incarnation and the fencing token.
+    /// The worker sends or resends the report of an attempt's outcome. The fields are the incarnation of the worker's
+    /// process and the attempt's fencing token.
     Send(u64, u64),
     /// The worker receives the response to a report.
     ReportAck { job: JobId, fence: u64, accepted: bool },
-    /// The attempt must stop. The flag is set if the reason is a cancellation.
+    /// The worker is asked to stop the attempt with this fencing token. The flag is set for a cancellation, and unset
+    /// for a revoked lease.
     Stop(u64, bool),
 }
 
@@ -113,7 +119,7 @@ impl World<'_> {
         }
     }
 
-    /// Returns the worker of a session, if its stream is connected to this node.
+    /// Returns the index of the simulated worker that holds a session, if its stream is connected to this node.
     pub(crate) fn worker_at(&self, node: usize, session: SessionId) -> Option<usize> {
         let number = *self.worker_of.get(&session)?;
         let worker = &self.workers[number];
@@ -243,7 +249,8 @@ impl World<'_> {
         self.after(10_000, SimEvent::Work(number, WorkerEvent::Connect(incarnation)));
     }
 
-    /// Starts a job, unless it is a suspect. A suspect first waits, as if for the worker's other jobs.
+    /// Makes a simulated worker start an assigned job. A job that is suspected of crashing workers first waits, as if
+    /// for the worker's other jobs, and then has its start confirmed.
     fn receive(&mut self, number: usize, assignment: Box<Assignment>) {
         if assignment.precaution.is_none() || !confirms_starts(number) {
             return self.start(number, &assignment);
@@ -374,7 +381,8 @@ impl World<'_> {
         }
     }
 
-    /// Returns an attempt's slots to the session as credits.
+    /// Adds a finished attempt's slots to the running total of free slots (credits) that the worker announces to the
+    /// cluster.
     fn free_slots(&mut self, number: usize, slots: u64) {
         let worker = &mut self.workers[number];
         if worker.opened {
@@ -606,12 +614,14 @@ impl World<'_> {
     }
 }
 
-/// Returns whether a worker confirms the starts of suspects. The other workers model clients of release 0.3.
+/// Returns whether the simulated worker with this index confirms to the cluster when it starts a job that is suspected
+/// of crashing workers. The other workers model clients of release 0.3.
 fn confirms_starts(number: usize) -> bool {
     number % 3 != 2
 }
 
-/// Returns the class of a worker. Most workers accept all jobs, and some accept only one tenant or queue.
+/// Returns the tenants, queues, kinds and labels of the simulated worker with this index. Most workers accept all jobs,
+/// and some accept only one tenant or queue.
 fn class(number: usize) -> WorkerClass {
     let name = |text: &str| Name::from(text);
     let mut kinds: Vec<KindVersions> = KINDS

@@ -21,26 +21,26 @@ use crate::workload::{Rng, Workload, mix};
 
 /// The wall-clock time at the start of a run, in milliseconds since the Unix epoch.
 pub(crate) const EPOCH_MS: u64 = 1_700_000_000_000;
-/// The maximum time from the last fault until all work has finished.
+/// The simulated time after the last fault within which all jobs must finish.
 pub(crate) const DRAIN_BOUND: Micros = 600_000_000;
 
-/// A run is abandoned after `STEPS_MAX` steps plus `STEPS_PER_CALL_MAX` for each call. A run that merely fails to drain
-/// stays far below this limit.
+/// A simulator run is abandoned after `STEPS_MAX` events plus `STEPS_PER_CALL_MAX` for each client call. A run whose
+/// jobs merely fail to finish stays far below this limit.
 const STEPS_MAX: u64 = 20_000_000;
 const STEPS_PER_CALL_MAX: u64 = 1_000;
 
-/// The recipient of the reply to a command.
+/// The simulated client or worker that proposed a command, and that receives its reply.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Origin {
-    /// A client's call.
+    /// The command performs a client's call.
     Call { client: u32, number: u32 },
-    /// A worker's report of one attempt.
+    /// The command carries a worker's report of one attempt's outcome.
     Report { worker: usize, job: JobId, fence: u64 },
-    /// A worker that opens a session.
+    /// The command opens a worker's session.
     Open { worker: usize, session: SessionId },
-    /// A worker's confirmation that a suspect starts.
+    /// The command carries a worker's confirmation that it is starting a job that is suspected of crashing workers.
     Confirm { worker: usize, fence: u64 },
-    /// The reply is discarded.
+    /// No client or worker waits for the command's reply, so it is discarded.
     Internal,
 }
 
@@ -65,11 +65,11 @@ pub(crate) enum SimEvent {
     Reply(u32, u32, Outcome, Option<LogIndex>),
     /// A client's call times out.
     Deadline(u32, u32),
-    /// An event for a worker.
+    /// The simulated worker with this index acts or receives a message.
     Work(usize, crate::sim::workers::WorkerEvent),
-    /// A fault starts.
+    /// The fault at this index of the script starts.
     Fault(usize),
-    /// A fault ends.
+    /// The fault at this index of the script is healed.
     FaultEnd(usize),
 }
 
@@ -119,7 +119,7 @@ pub(crate) struct RunningFault {
     pub(crate) done: bool,
 }
 
-/// The statistics of a run.
+/// The numbers of calls, commands and faults in one simulator run, and its simulated duration.
 #[derive(Clone, Debug, Default)]
 pub struct Stats {
     /// The number of commands appended to the log.
@@ -157,15 +157,15 @@ pub(crate) struct World<'w> {
     /// The time since which there has been no leader with a quorum.
     pub(crate) leaderless: Option<Micros>,
     pub(crate) beats: u64,
-    /// When the leader last saw each session.
+    /// When the leader last saw each worker session.
     pub(crate) last_seen: BTreeMap<SessionId, Micros>,
     pub(crate) clients: Vec<Client>,
     pub(crate) workers: Vec<Worker>,
     pub(crate) worker_of: BTreeMap<SessionId, usize>,
     pub(crate) workload: Workload,
-    /// Milliseconds that the clocks of all nodes have skipped.
+    /// The total time, in milliseconds, by which faults have moved the clocks of all nodes forward together.
     pub(crate) skipped: u64,
-    /// The number of outages in progress.
+    /// The number of injected outages of the whole cluster that are in progress.
     pub(crate) outages: u32,
     /// The history of finished jobs, as of the most advanced node.
     pub(crate) ended: HashMap<JobId, Arc<JobRow>, Fast>,
@@ -179,12 +179,13 @@ pub(crate) struct World<'w> {
     pub(crate) requests: BTreeMap<RequestId, (LogIndex, usize)>,
     /// The state hash after each index, from the first node that applied the entry.
     pub(crate) hashes: Vec<u64>,
-    /// The highest fencing token that the fenced resource has seen for each job.
+    /// The highest fencing token that has been used for each job in a write to the simulated external resource, which
+    /// rejects lower tokens.
     pub(crate) resource: HashMap<JobId, u64, Fast>,
     pub(crate) message_faults: ActiveFaults,
     pub(crate) running_faults: BTreeMap<usize, RunningFault>,
     pub(crate) facts: Option<Facts>,
-    /// An optional writer that receives a copy of the history.
+    /// An optional writer that receives each record of the run as a line of JSON.
     copy: Option<&'w mut dyn Write>,
     line: Line,
     pub(crate) stats: Stats,
@@ -309,7 +310,8 @@ impl<'w> World<'w> {
         true
     }
 
-    /// Adds a record to the history, if the run records one.
+    /// Adds a record, stamped with the current simulated time, to the history that the invariant checkers read. Does
+    /// nothing if the run is not checked.
     pub(crate) fn note(&mut self, record: impl FnOnce(Micros) -> Record) {
         if self.facts.is_none() {
             return;
@@ -332,7 +334,7 @@ impl<'w> World<'w> {
         }
     }
 
-    /// Returns the correct wall-clock time.
+    /// Returns the simulated wall-clock time in milliseconds, without any node's clock skew.
     pub(crate) fn time(&self) -> u64 {
         EPOCH_MS + self.now / 1000 + self.skipped
     }

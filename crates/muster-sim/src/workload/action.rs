@@ -1,4 +1,4 @@
-//! The actions of a client, and how they appear in a history.
+//! The actions of a test client, and how they are recorded for the invariant checkers.
 
 use muster_core::{
     Backoff, EventRule, JobId, JobSpec, JobState, LimitRule, LimitSelector, Millis, Name, NewBatch, NewEvent,
@@ -7,12 +7,12 @@ use muster_core::{
 
 use crate::history::{Claims, Id, JobArgs, Operation, OperationKind};
 
-/// A job, workflow or batch.
+/// The job, workflow or batch that a test client's call applies to.
 #[derive(Clone, Debug)]
 pub struct Target {
     /// The tenant that the call is made for.
     pub tenant: Name,
-    /// The object's id.
+    /// The id of the job, workflow or batch.
     pub id: JobId,
 }
 
@@ -22,7 +22,8 @@ impl From<(JobId, Name)> for Target {
     }
 }
 
-/// One call of a client. If the object of a call depends on the cluster's state, `choice` selects among the candidates.
+/// One API call that a test client makes. If the job or worker that a call applies to depends on the cluster's state,
+/// `choice` selects among the candidates.
 #[derive(Clone, Debug)]
 #[allow(
     missing_docs,
@@ -130,7 +131,8 @@ pub enum Action {
 }
 
 impl Action {
-    /// Returns the call as a history records it. A redrive needs an [`Operation::Redrive`] once its job is chosen.
+    /// Returns the form in which a test history records this call. For a redrive, the caller must record an
+    /// [`Operation::Redrive`] instead once it has chosen the job.
     pub fn operation(&self) -> Operation {
         use OperationKind as Kind;
         fn other(kind: Kind, what: &impl ToString) -> Operation {
@@ -184,7 +186,7 @@ impl Action {
     }
 }
 
-/// Returns a job as a history records its request.
+/// Converts a job to the form in which a test history records its enqueue request.
 pub fn args(spec: &JobSpec) -> JobArgs {
     JobArgs {
         job: spec.id.into(),

@@ -5,15 +5,16 @@ use std::collections::{BTreeMap, HashMap};
 use crate::facts::{Facts, Fast};
 use crate::history::{AcceptedJob, Backoff, BatchEffect, Effect, How, Id, JobState, OnConflict, Origin, RolloutChange};
 
-/// The number of times that each feature took effect.
+/// The number of times that each product feature, by name, took effect in a test run.
 pub type Coverage = BTreeMap<&'static str, u64>;
 
-/// Decides whether a feature caused an effect.
+/// A predicate that is true if an effect of a log entry shows that a feature was exercised.
 type Caused = fn(&Effect) -> bool;
-/// Decides whether a job uses a feature.
+/// A predicate that is true if a job uses a feature whose test coverage is counted.
 type Uses = fn(&AcceptedJob) -> bool;
 
-/// Features that are recognised by an effect in the log.
+/// The features whose test coverage is counted from the effects of log entries, each with a predicate that recognises
+/// its effect.
 const EFFECTS: &[(&str, Caused)] = &[
     (
         "batch callback",
@@ -69,7 +70,8 @@ const EFFECTS: &[(&str, Caused)] = &[
     ("worker drain", |it| matches!(it, Effect::WorkerDrained { .. })),
 ];
 
-/// Features that take effect when a job that uses them starts.
+/// The features whose test coverage is counted each time that a job that uses them starts, each with a predicate that
+/// recognises such a job.
 const STARTS: &[(&str, Uses)] = &[
     ("batch retry", |job| job.extras.retry != 0 && job.batch.is_some()),
     ("child job", |job| job.origin == Origin::Parent),
@@ -102,7 +104,8 @@ const STARTS: &[(&str, Uses)] = &[
     ("workflow retry", |job| job.extras.retry != 0 && job.member.is_some()),
 ];
 
-/// Counts every feature in the log of a history. Features that never took effect have the count 0.
+/// Counts how often each feature took effect in the log of a test run. Features that never took effect have the
+/// count 0.
 pub fn coverage(facts: &Facts) -> Coverage {
     let names = EFFECTS
         .iter()

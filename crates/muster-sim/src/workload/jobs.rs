@@ -7,13 +7,13 @@ use muster_core::{
 
 use crate::workload::{Profile, Rng, Workload, weighted};
 
-/// The highest cost of a job. No rate limit has a smaller burst.
+/// The most rate limit tokens that starting a generated job can cost. No generated rate limit has a smaller burst.
 pub const COST_MAX: u32 = 3;
 /// A label that some jobs require, and that some workers must therefore have.
 pub const LABEL: (&str, &str) = ("disk", "fast");
 /// The shortest deadline that the cluster accepts.
 const DEADLINE_MIN: Millis = 1_000;
-/// The size of a payload that belongs in the object store.
+/// The size, in bytes, of the generated payloads that are large enough for the object store.
 const LARGE_BYTES: u64 = 40_000;
 
 /// Returns a version 7 UUID, as the client libraries generate them.
@@ -22,7 +22,8 @@ pub(super) fn new_id(now: Timestamp, rng: &mut Rng) -> JobId {
     JobId(u128::from(high) << 64 | u128::from(1 << 63 | rng.word() >> 2))
 }
 
-/// All payloads have the same size, so that replacing one does not change a tenant's usage of its quota.
+/// Builds a test job's payload from its handler's argument and other content. All payloads have the same size, so that
+/// replacing one does not change a tenant's usage of its quota.
 fn payload(argument: u64, content: u64) -> Payload {
     Payload {
         data: format!("{argument:05} {content:016x}").into(),

@@ -25,15 +25,18 @@ pub use crate::workload::rng::Rng;
 pub(crate) use crate::workload::rng::mix;
 pub use crate::workload::rollouts::BUILDS;
 
-/// The number of jobs, workflows and batches that later actions can refer to.
+/// The number of recently created jobs, workflows and batches that the test workload remembers, so that later calls can
+/// refer to them.
 const REMEMBERED: usize = 400;
 
-/// Generates actions, and remembers the objects that they created.
+/// Generates random client calls for the simulator and the chaos test, and remembers the jobs, workflows and batches
+/// that they created.
 pub struct Workload {
     profile: &'static Profile,
-    /// Distinguishes the idempotency keys and event ids of generators that share a cluster.
+    /// The number of this generator, which keeps its idempotency keys and event ids distinct from those of other
+    /// generators on the same cluster.
     number: u32,
-    /// The time of the current action.
+    /// The time at which the current action is generated, in milliseconds since the Unix epoch.
     now: Timestamp,
     jobs_created: u64,
     events_published: u64,
@@ -45,7 +48,7 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Creates a generator. Generators that share a cluster need different numbers.
+    /// Creates a generator of test calls. Generators that share a cluster need different numbers.
     pub fn new(profile: &'static Profile, number: u32) -> Self {
         Self {
             profile,
@@ -61,7 +64,7 @@ impl Workload {
         }
     }
 
-    /// Returns the next action. `now` is the time in milliseconds since the Unix epoch.
+    /// Returns the next random call for a test client to make. `now` is the time in milliseconds since the Unix epoch.
     pub fn next(&mut self, now: Timestamp, rng: &mut Rng) -> Action {
         self.now = now;
         let tenant = Name::from(rng.pick(self.profile.tenants));
@@ -69,13 +72,14 @@ impl Workload {
         generate(self, tenant.clone(), rng).unwrap_or(Action::List { tenant, queue: None })
     }
 
-    /// Makes a job that the caller created available to later actions.
+    /// Adds a job that was created outside the generator, such as by a redrive, to the jobs that later calls can read
+    /// or cancel.
     pub fn remember(&mut self, job: JobId, tenant: Name) {
         self.jobs.push(job, tenant);
     }
 }
 
-/// The most recently created ids, with their tenants.
+/// The ids of the jobs, workflows or batches that the test workload created most recently, with their tenants.
 #[derive(Default)]
 struct Recent(VecDeque<(JobId, Name)>);
 

@@ -13,10 +13,11 @@ use muster_core::{
 use crate::workload::jobs::new_id;
 use crate::workload::{Action, REMEMBERED, Rng, Target, Workload};
 
-/// Generates an action, preferably for the given tenant. Returns `None` if there is no object to act on yet.
+/// Generates one type of test call, preferably for the given tenant. Returns `None` if there is no job, workflow or
+/// batch to act on yet.
 type Generate = fn(&mut Workload, Name, &mut Rng) -> Option<Action>;
 
-/// Every operation, with its approximate frequency per thousand calls.
+/// The generator of every type of call in the test workload, with its approximate frequency per thousand calls.
 pub(super) const ALL: &[(u64, Generate)] = &[
     (380, enqueue),
     (10, |load, _, _| {
@@ -111,7 +112,8 @@ fn stats(load: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Action> {
     Some(Action::Stats { tenant, queue })
 }
 
-/// Returns an optional grace period. Some handlers ignore a cancellation, so some grace periods expire.
+/// Returns a random grace period for a cancellation, or `None` half of the time. Some handlers ignore a cancellation,
+/// so some grace periods expire.
 fn grace(load: &Workload, rng: &mut Rng) -> Option<Millis> {
     rng.percent(50).then(|| load.profile.time(0, 300, rng))
 }

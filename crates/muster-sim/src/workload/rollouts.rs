@@ -1,14 +1,15 @@
-//! Generates changes to rollouts.
+//! Generates random changes to rollouts of worker builds, for the test workload.
 
 use muster_core::{LimitLevel, Name, RolloutAction, RolloutCommand, RolloutSettings};
 
 use crate::workload::{Action, Profile, Rng};
 
-/// The build ids that workers report. Some workers report none.
+/// The build ids that the test's workers report and that its rollouts deploy. Some workers report none.
 pub const BUILDS: [&str; 3] = ["v1", "v2", "v3"];
 
 impl Profile {
-    /// Returns a few overlapping targets, so that changes hit active rollouts and precedence matters.
+    /// Returns the tenant, level and name of the rollouts that the workload changes. They are few and overlap, so that
+    /// changes hit active rollouts and precedence matters.
     fn rollout_targets(&self) -> [(Option<&'static str>, LimitLevel, &'static str); 3] {
         [
             (None, LimitLevel::Kind, self.kinds[0].name),

@@ -8,7 +8,7 @@ use muster_core::{
 use crate::workload::{Action, COST_MAX, Profile, Rng, Selector};
 
 impl Profile {
-    /// Sets all settings of a tenant.
+    /// Returns a call that replaces all settings of a tenant with random values.
     pub(crate) fn tenant_settings(&self, tenant: &str, rng: &mut Rng) -> Action {
         let settings = TenantSettings {
             weight: rng.between(1, 300) as u32,
@@ -48,7 +48,8 @@ impl Profile {
         }
     }
 
-    /// Returns either no rules, or one rule of each specificity.
+    /// Returns random retention rules for finished jobs: either none, or one each for all jobs, a state, a kind, and a
+    /// kind and state.
     fn retention(&self, rng: &mut Rng) -> Vec<Keep> {
         if rng.percent(50) {
             return Vec::new();
@@ -70,7 +71,7 @@ impl Profile {
         Action::SetQueueWeight { tenant, queue, weight }
     }
 
-    /// Replaces the default `max_attempts` and `backoff` of a queue or kind.
+    /// Returns a call that replaces the default `max_attempts` and `backoff` of a random queue or kind.
     pub(super) fn defaults(&self, tenant: Name, rng: &mut Rng) -> Action {
         let queue = (LimitLevel::Queue, rng.pick(self.queues));
         let (level, name) = rng.pick(&[queue, (LimitLevel::Kind, self.kinds[0].name)]);
@@ -100,7 +101,7 @@ impl Profile {
         }
     }
 
-    /// Sets a limit rule.
+    /// Returns a call that sets the limit rule `chosen` to a random rate and concurrency.
     pub(crate) fn limit(&self, chosen: Selector, rng: &mut Rng) -> Action {
         // Limits with a wide scope are higher, or they would hide all other limits.
         let scope = match chosen.0 {

@@ -19,7 +19,7 @@ fn options(seed: u64) -> Options {
     }
 }
 
-/// Returns the first seed that detects the bug.
+/// Returns the first simulator seed whose run fails when the deliberate bug is enabled.
 fn first_detecting_seed(bug: LogBug) -> Option<u64> {
     (0..SEEDS).find(|seed| !sim::run(options(*seed), Some(bug)).good())
 }

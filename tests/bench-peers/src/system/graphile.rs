@@ -20,11 +20,12 @@ use crate::crew::{OnJobStart, WorkerPool};
 use crate::load::TOTAL_CONCURRENCY;
 use crate::postgres::{Postgres, connect, wait_until};
 
-/// The number of producer connections: one inserts while the other commits.
+/// The number of producer connections to PostgreSQL: one inserts jobs while the other commits.
 const CONNECTIONS: usize = 2;
-/// The maximum number of calls that one statement combines.
+/// The maximum number of enqueue calls that are combined into one SQL statement.
 const MAX_CALLS: usize = 1_024;
-/// Payloads must be JSON, so they are encoded in Base64.
+/// The SQL statement that enqueues an array of payloads in Graphile Worker. Payloads must be JSON, so they are encoded
+/// in Base64.
 const ADD_JOBS: &str = "select id from graphile_worker.add_jobs(array(
     select ('bench', json_build_object('data', data), null, null, null, null, null, null)::graphile_worker.job_spec
     from unnest($1::text[]) as data))";
@@ -111,20 +112,22 @@ impl System for Graphile {
         self.postgres.path()
     }
 
-    /// Graphile Worker runs the jobs of a named queue serially, so all loads use the unnamed queue.
+    /// Returns Graphile Worker's unnamed queue, regardless of the requested name, because the jobs of a named queue run
+    /// serially.
     async fn queue(&self, _name: &str) -> Result<Arc<dyn Queue>> {
         Ok(self.jobs.clone())
     }
 }
 
-/// The standard input and output of `graphile.mjs`, which documents the protocol.
+/// The standard input and output of the Node.js worker process. Its script, `graphile.mjs`, documents the protocol.
 struct Pipes {
     input: ChildStdin,
     output: Lines<BufReader<ChildStdout>>,
 }
 
 impl Pipes {
-    /// Reads up to the line `response`, and calls `on_job` for each job that starts before it.
+    /// Reads the worker process's output up to the line `response`, and calls `on_job` with the payload of each job
+    /// that starts before it.
     async fn read_until(&mut self, response: &str, on_job: impl Fn(&[u8])) -> Result<()> {
         while let Some(line) = self.output.next_line().await? {
             if line == response {
@@ -199,7 +202,8 @@ impl Queue for Jobs {
         Ok(WorkerPool::counting(started, tasks))
     }
 
-    /// Completions are batched, so a job's row is deleted some time after its handler returns.
+    /// Waits until the jobs table is empty. Completions are batched, so a job's row is deleted some time after its
+    /// handler returns.
     async fn settled(&self) -> Result<()> {
         wait_until(&self.admin, "select not exists (select from graphile_worker.jobs)").await
     }

@@ -81,13 +81,13 @@ impl Kind {
     }
 }
 
-/// A running system. Dropping it stops its servers.
+/// A running job system that is being benchmarked. Dropping it stops its servers.
 #[async_trait]
 pub trait System: Send + Sync {
     fn version(&self) -> String;
     /// Returns the IDs of the server processes that store the system's data.
     fn pids(&self) -> Vec<u32>;
-    /// Returns the same process IDs, grouped by node.
+    /// Returns the IDs of the server processes, grouped by node.
     fn pids_by_node(&self) -> Vec<Vec<u32>> {
         self.pids().into_iter().map(|pid| vec![pid]).collect()
     }
@@ -95,22 +95,22 @@ pub trait System: Send + Sync {
     fn client_pids(&self) -> Vec<u32> {
         Vec::new()
     }
-    /// Returns the memory use of all servers.
+    /// Returns the total memory use of the system's servers, in MiB.
     fn memory_mib(&self) -> Option<f64> {
         process::memory_mib(&self.pids())
     }
     /// Returns the data directory.
     fn path(&self) -> &Path;
-    /// Creates a queue and connects to the node that serves it best.
+    /// Creates a queue and connects its producers, to the queue's leader node where the system has one.
     async fn queue(&self, name: &str) -> Result<Arc<dyn Queue>>;
 }
 
-/// A queue, and a connection for its producers.
+/// A queue in the system being benchmarked, and a connection for its producers.
 #[async_trait]
 pub trait Queue: Send + Sync {
-    /// Returns once the job is acknowledged.
+    /// Enqueues one job, and returns once the system has acknowledged it.
     async fn enqueue(&self, payload: Vec<u8>) -> Result<()>;
-    /// Returns once all jobs are acknowledged.
+    /// Enqueues several jobs, and returns once the system has acknowledged all of them.
     async fn enqueue_batch(&self, payloads: Vec<Vec<u8>>) -> Result<()>;
     /// Performs maintenance between filling the queue and draining it. This time is not measured.
     async fn prepare_drain(&self) -> Result<()> {

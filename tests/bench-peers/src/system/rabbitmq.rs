@@ -134,7 +134,7 @@ impl System for RabbitMq {
         self.servers.path()
     }
 
-    /// The queue's leader is the node that declares it, which is also the one that producers and workers connect to.
+    /// Declares a quorum queue. Its leader is the node that declares it, to which producers and workers also connect.
     async fn queue(&self, name: &str) -> Result<Arc<dyn Queue>> {
         let connection = connect(&self.uri).await?;
         let channels = try_join_all((0..CHANNELS).map(|_| connection.create_channel())).await?;
@@ -198,7 +198,8 @@ impl Queue for RabbitMqQueue {
         Ok(())
     }
 
-    /// The server does not confirm acknowledgements, so a job counts as done when its acknowledgement is sent.
+    /// Starts the workers. The server does not confirm acknowledgements, so a job counts as done when its
+    /// acknowledgement is sent.
     async fn work(&self, on_start: OnJobStart) -> Result<WorkerPool> {
         let done = Arc::new(AtomicU64::new(0));
         let mut tasks = JoinSet::new();

@@ -21,7 +21,7 @@ use crate::servers::{Servers, command};
 
 const GROUP: &str = "workers";
 const FIELD: &str = "payload";
-/// How long a fetch waits for a job.
+/// How long a worker's blocking read from the Redis stream waits for a job.
 const BLOCK: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -15,7 +15,8 @@ const PERFORMANCE_ONLY: &[&str] = &["reserve", "shrink_to_fit", "shrink_to", "wi
 /// Traits that only produce human-readable output. Their implementations are not mutated.
 const FORMATTING_TRAITS: &[&str] = &["Debug", "Display", "Error"];
 
-/// Returns the mutants of a source file, with ids starting at `next`, and their sites.
+/// Returns the mutants of a source file, with ids starting at `next`, and the source ranges that must be rewritten to
+/// insert them.
 pub fn find(file: &str, source: &str, next: u32) -> anyhow::Result<(Vec<Mutant>, Vec<Site>)> {
     let tree = syn::parse_file(source).with_context(|| file.to_owned())?;
     let mut finder = Finder {

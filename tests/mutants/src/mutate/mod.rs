@@ -37,7 +37,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Returns a human-readable description.
+    /// Returns a description of this kind of mutation for the report.
     pub fn description(self) -> &'static str {
         match self {
             Self::Body => "function returns at once",
@@ -52,7 +52,7 @@ impl Kind {
     }
 }
 
-/// A single change to the source code.
+/// A single deliberate change to the source code, which the tests should detect.
 #[derive(Clone, Debug)]
 pub struct Mutant {
     /// The mutant's id, starting at 1. The id 0 selects no mutant.
@@ -63,7 +63,7 @@ pub struct Mutant {
     pub line: usize,
     /// The name of the enclosing function.
     pub function: String,
-    /// The kind of change.
+    /// The kind of mutation, such as a negated condition.
     pub kind: Kind,
     /// A human-readable description of the change. Together with the file and function it forms the mutant's name,
     /// which does not depend on line numbers.
@@ -85,13 +85,14 @@ pub struct Site {
     parts: Vec<Part>,
 }
 
-/// One piece of the code that is generated for a site.
+/// One piece of the code that replaces a mutated source range: fixed text, original source or a mutant's code.
 #[derive(Debug)]
 enum Part {
     Text(&'static str),
-    /// A range of the original source, including any nested sites.
+    /// A range of the original source, with any mutants inside it inserted.
     Source(Range<usize>),
-    /// The code for one mutant. The site must remain valid without it, because the mutant may be dropped.
+    /// The id and code of one mutant. The surrounding code must remain valid without it, because a mutant that does not
+    /// compile is dropped.
     Mutant(u32, String),
 }
 

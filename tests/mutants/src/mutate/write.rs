@@ -14,7 +14,8 @@ pub struct Segment {
     pub mutants: Vec<u32>,
 }
 
-/// Returns the source with all mutants except `dropped`, and the segments that were generated.
+/// Returns the source with all mutants except `dropped` inserted, and the range of generated code that belongs to each
+/// mutant.
 pub fn write(source: &str, sites: &[Site], dropped: &BTreeSet<u32>) -> (String, Vec<Segment>) {
     let mut writer = Writer {
         source,
@@ -29,7 +30,7 @@ pub fn write(source: &str, sites: &[Site], dropped: &BTreeSet<u32>) -> (String, 
 
 struct Writer<'a> {
     source: &'a str,
-    /// Sorted in source order, with outer sites first.
+    /// The source ranges that contain mutants, in source order, with outer ranges before nested ones.
     sites: &'a [Site],
     dropped: &'a BTreeSet<u32>,
     text: String,
@@ -37,8 +38,8 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    /// Copies a range of the source and expands its sites, starting with the site at index `next`. Returns the index of
-    /// the first site after the range.
+    /// Copies a range of the source to the output, inserting the mutants of the mutation sites within it, starting with
+    /// the site at index `next`. Returns the index of the first site after the range.
     fn copy(&mut self, range: Range<usize>, mut next: usize) -> usize {
         let mut at = range.start;
         while let Some(site) = self.sites.get(next).filter(|site| site.range.end <= range.end) {

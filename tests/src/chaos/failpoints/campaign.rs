@@ -13,15 +13,16 @@ use super::trial::{self, TrialResult};
 use crate::chaos::Options;
 use crate::chaos::run::Running;
 
-/// After this time, a cluster is stopped and its history is checked, so that a violation can be traced to a few trials.
+/// How long one cluster is used for failpoint trials. It is then stopped and its history is checked, so that a
+/// violation can be traced to a few trials.
 const CLUSTER_LIFETIME: Duration = Duration::from_mins(4);
 
-/// The settings of a failpoint campaign.
+/// The settings of a failpoint campaign, which triggers each failpoint in turn on clusters under load.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// Only failpoints whose names contain this text are tested.
     pub only: String,
-    /// The time after which no new trial starts.
+    /// How long the campaign may start new failpoint trials. With `None`, all trials run.
     pub time: Option<Duration>,
     /// The seed that determines the load.
     pub seed: u64,
@@ -62,7 +63,8 @@ impl Settings {
     }
 }
 
-/// Runs all trials and checks the recorded histories.
+/// Runs a trial for each selected failpoint, action and node role on clusters under load, and checks the recorded
+/// histories.
 pub async fn run(settings: &Settings) -> Outcome {
     let started = Instant::now();
     let mut all = points();

@@ -8,14 +8,15 @@ use super::plan::{Action, Role, UNREACHABLE};
 use super::points::Point;
 use crate::chaos::Report;
 
-/// The results of a campaign.
+/// The results of a failpoint campaign: which failpoints fired, and the report of each cluster that was used.
 pub struct Outcome {
     pub(super) points: Vec<Point>,
-    /// For each failpoint name, action and role: how often the failpoint fired, and whether the process exited.
+    /// For each failpoint name, injected action and node role: how often the failpoint fired, and whether the process
+    /// exited.
     pub(super) tried: BTreeMap<(String, Action, Role), (u64, bool)>,
-    /// The number of trials that were skipped because time ran out.
+    /// The number of failpoint trials that were skipped because time ran out.
     pub(super) left: usize,
-    /// The report of each cluster that the campaign ran.
+    /// The chaos run report of each cluster on which failpoints were tested.
     pub(super) reports: Vec<Report>,
     pub(super) time: Duration,
 }
@@ -49,7 +50,8 @@ impl Outcome {
         all.filter(|point| !reached(point) && !known(point)).collect()
     }
 
-    /// Formats a table cell that describes the result of one action at a failpoint, for each role.
+    /// Formats a table cell that describes the result of one action at a failpoint, for each node role on which it was
+    /// tried.
     fn cell(&self, point: &Point, wanted: Action) -> String {
         let tries = self.tries(point).filter(|((action, _), _)| *action == wanted);
         let words = tries.map(|((_, role), tried)| {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::points::Point;
 
-/// The failpoints that the campaign cannot reach, with the reason.
+/// The failpoints that the failpoint tests cannot trigger, each with the reason.
 pub(super) const UNREACHABLE: &[(&str, &str)] = &[(
     "checkpoint.take.between_parts",
     "more than 2,000 jobs would have to change between two checkpoints",
@@ -17,7 +17,7 @@ pub(super) enum Action {
     Die,
     /// The failpoint returns an error.
     Fail,
-    /// The thread sleeps for 100 ms, a few times.
+    /// The thread that reaches the failpoint sleeps for 100 ms. This happens a few times.
     Pause,
 }
 
@@ -51,7 +51,8 @@ impl Action {
         }
     }
 
-    /// Returns how many failpoints one trial may arm. Pauses do not stop the node, so many can be tested together.
+    /// Returns how many failpoints one trial may arm with this action. Pauses do not stop the node, so many can be
+    /// tested together.
     fn max_points_per_trial(self) -> usize {
         match self {
             Self::Die | Self::Fail => 1,
@@ -84,25 +85,25 @@ impl Role {
 pub(super) enum Trigger {
     /// The normal load of clients and workers.
     Load,
-    /// Jobs with large payloads are enqueued until the log is purged.
+    /// Jobs with large payloads are enqueued until old entries are purged from the Raft log.
     Purge,
     /// The node is restarted.
     Start,
-    /// The node is restarted with a corrupt log, and is refilled.
+    /// The node is restarted with a corrupt log, and repairs itself with data from its peers.
     Refill,
-    /// Another node is refilled, and receives its snapshot from this node.
+    /// Another node is restarted with a corrupt log, so that the node under test sends it a snapshot.
     SendSnapshot,
     /// Leadership is transferred to and from the node.
     HandOver,
     /// The leader is killed.
     KillLeader,
-    /// Another follower is down until its sessions expire.
+    /// A follower other than the node under test is down until the worker sessions on it expire.
     Down,
     /// The node is partitioned while it is the leader, and reconnects after a new leader has been elected.
     CutOff,
-    /// Another node joins and is removed.
+    /// Another node joins the cluster through the node under test, and is then removed.
     Members,
-    /// The node joins and is removed.
+    /// The node under test joins the cluster and is then removed.
     Join,
     /// The node is drained.
     Drain,
@@ -116,8 +117,8 @@ use Role::{Follower, Leader, Newcomer};
 
 const BOTH: &[Role] = &[Leader, Follower];
 
-/// Maps a prefix of failpoint names to the trigger and the roles that reach those failpoints. The first matching prefix
-/// applies.
+/// Maps a prefix of failpoint names to the activity that triggers those failpoints and the node roles that reach them.
+/// The first matching prefix applies.
 const TRIGGER_RULES: &[(&str, Trigger, &[Role])] = &[
     ("apply.entry.after_answer", Trigger::Load, &[Leader]),
     ("apply.", Trigger::Load, BOTH),
@@ -211,7 +212,7 @@ impl fmt::Display for Trial {
     }
 }
 
-/// Returns the trigger of a failpoint, and the roles that reach it.
+/// Returns the activity that triggers a failpoint, and the node roles that reach it.
 fn trigger_for(point: &Point) -> (Trigger, &'static [Role]) {
     let fits = |(prefix, ..): &&(&str, Trigger, &[Role])| point.name.starts_with(prefix);
     let (_, trigger, roles) = TRIGGER_RULES.iter().find(fits).expect("the last fits all");

@@ -16,15 +16,16 @@ use crate::chaos::faults::{EXIT_REJECTED, Injector, RECOVERY_TIMEOUT};
 
 /// The exit code of a node that encountered corruption or another failure while it was running.
 const FAILED_RUNNING: i32 = 5;
-/// The interval at which the node's log is read.
+/// The interval at which a node's log output is read to detect that a failpoint has fired.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The minimum number of acknowledged enqueues between two trials.
+/// The number of enqueues that must be acknowledged before the next failpoint trial starts, to show that the cluster
+/// has recovered.
 const MIN_ENQUEUES: u64 = 20;
 /// How long to wait for a node to exit after an injected error. A node exits within a second of a fatal error, so one
 /// that is still running has tolerated it.
 const EXIT_GRACE_PERIOD: Duration = Duration::from_millis(1_200);
 
-/// The result of a trial.
+/// The result of arming failpoints on one node and triggering them.
 pub(super) struct TrialResult {
     /// How often each failpoint fired, in the order of the trial's failpoints.
     pub(super) hits: Vec<u64>,
@@ -48,7 +49,7 @@ fn budget(trigger: Trigger) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Runs one trial.
+/// Runs one failpoint trial: arms its failpoints on a node, triggers them and waits for the node to recover.
 pub(super) async fn make(injector: &Injector, trial: &Trial, number: u64) -> TrialResult {
     let started = Instant::now();
     settle(injector, trial).await;
@@ -109,7 +110,7 @@ pub(super) async fn make(injector: &Injector, trial: &Trial, number: u64) -> Tri
     tried
 }
 
-/// Chooses a follower, alternating between trials.
+/// Chooses the follower on which to arm failpoints, alternating by the trial's `number`.
 fn follower(injector: &Injector, number: u64) -> u64 {
     let leader = injector.observer.leader();
     let mut ids = injector.net.ids();
@@ -152,9 +153,9 @@ struct Armed<'a> {
     trial: &'a Trial,
     node: u64,
     log: PathBuf,
-    /// The length of the node's log file before the trial.
+    /// The length of the node's log file before the failpoints were armed.
     from: u64,
-    /// The node's log output since the start of the trial.
+    /// The node's log output since the failpoints were armed.
     output: String,
     hits: Vec<u64>,
     /// When a failpoint first fired.
@@ -211,8 +212,8 @@ impl<'a> Armed<'a> {
             return self.disarm();
         }
         injector.cluster().ended(node);
-        // A node that needs a refill also exits if it detects the corruption after startup. That exit is not caused by
-        // the failpoint.
+        // A node whose log the trigger corrupted also exits if it detects the corruption after startup. That exit is
+        // not caused by the failpoint.
         let for_point = self.fatal_error().is_some_and(|message| message.contains("failpoint "));
         if self.trial.trigger != Trigger::Refill || status.code() != Some(FAILED_RUNNING) || for_point {
             if self.active {
@@ -252,7 +253,8 @@ impl<'a> Armed<'a> {
         }
     }
 
-    /// Returns whether the trial has observed everything that the action can cause.
+    /// Returns whether the trial can stop, because the node has exited, has survived the injected error, or has paused
+    /// as often as requested.
     fn is_done(&self) -> bool {
         if self.ended.is_some() {
             return true;

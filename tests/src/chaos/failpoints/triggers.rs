@@ -14,13 +14,14 @@ use crate::chaos::load;
 use crate::chaos::net::{Mode, Net};
 use crate::damage;
 
-/// The delay between two repetitions of a trigger.
+/// The delay between two repetitions of the activity that triggers a failpoint.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long a follower stays down. This is longer than a session survives without its node.
+/// How long a follower stays down to trigger a failpoint. This is longer than a worker session survives without its
+/// node.
 const DOWNTIME: Duration = Duration::from_secs(5);
 /// How long a leader stays partitioned. This is longer than an election takes.
 const PARTITION_DURATION: Duration = Duration::from_millis(2_500);
-/// The timeout of a trigger that waits for a result.
+/// How long an activity that triggers a failpoint, such as a restart or a leadership transfer, waits for its result.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Runs the trigger that makes a node reach its armed failpoints.
@@ -28,14 +29,14 @@ pub(super) struct TriggerRunner<'a> {
     pub(super) injector: &'a Injector,
     /// The node whose failpoints are armed.
     pub(super) node: u64,
-    /// The trial's number.
+    /// The sequence number of the failpoint trial within the campaign.
     pub(super) number: u32,
     pub(super) stop: watch::Receiver<bool>,
     pub(super) rng: StdRng,
 }
 
 impl TriggerRunner<'_> {
-    /// Repeats the trigger until `stop` is set.
+    /// Performs the activity that makes the node reach its failpoints. Most activities repeat until `stop` is set.
     pub(super) async fn push(mut self, trigger: Trigger) {
         // These triggers run once, to completion.
         match trigger {
@@ -74,7 +75,7 @@ impl TriggerRunner<'_> {
         let _ = tokio::time::timeout(time, self.stop.wait_for(|stop| *stop)).await;
     }
 
-    /// Returns a follower other than the armed node.
+    /// Returns a follower other than the node whose failpoints are armed.
     fn other_follower(&self) -> Option<u64> {
         let leader = self.injector.observer.leader();
         let ids = self.injector.net.ids();
@@ -93,7 +94,7 @@ impl TriggerRunner<'_> {
         self.pause(ROUND_TIMEOUT).await;
     }
 
-    /// Corrupts a node's log, and waits until the node has been refilled.
+    /// Corrupts a node's Raft log, and waits until the node has repaired itself with data from its peers.
     async fn refill(&mut self, id: u64) {
         let injector = self.injector;
         injector.kill(id);
@@ -174,7 +175,7 @@ impl TriggerRunner<'_> {
         self.pause(Duration::from_secs(1)).await;
     }
 
-    /// Grows the log, so that it is purged.
+    /// Grows the Raft log with large jobs, so that its old entries are purged.
     async fn fill_log(&mut self) {
         let world = &self.injector.world;
         tokio::select! {

@@ -13,10 +13,11 @@ use crate::{Cluster, NodePorts};
 
 /// The maximum time for a node to start on a busy machine, including the replay of its log.
 pub(in crate::chaos) const RECOVERY_TIMEOUT: Duration = Duration::from_mins(1);
-/// The exit code of a node that the cluster rejects.
+/// The exit code of a node that the cluster rejects, for example because the node was removed.
 pub(in crate::chaos) const EXIT_REJECTED: i32 = 4;
 
-/// The nodes that are not expected to be running normally.
+/// The nodes of a chaos run that are down on purpose, being removed or without their data, so that their exit is not
+/// reported as a failure.
 #[derive(Default)]
 pub(crate) struct Exceptions {
     /// Nodes that are down on purpose, until they are restarted.
@@ -33,7 +34,8 @@ impl Exceptions {
         self.lost.contains(&id) || self.leaving.get(&id).is_some_and(|leaving| leaving.ended)
     }
 
-    /// Records that a node exited because it was removed. Returns `false` if it exited for another reason.
+    /// Records that a node's process exited because the node was removed from the cluster. Returns `false` if it exited
+    /// for another reason.
     fn note_removal(&mut self, id: u64, status: ExitStatus) -> bool {
         match self.leaving.get_mut(&id) {
             Some(leaving) if status.code() == Some(EXIT_REJECTED) => {
@@ -62,7 +64,7 @@ impl Injector {
         self.cluster.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Allows a node to be down or to exit, until `start` is called for it.
+    /// Marks a node as down on purpose, so that its exit is not reported as a failure until `start` is called for it.
     pub(in crate::chaos) fn expect_down(&self, id: u64) {
         self.exceptions().down.insert(id);
     }
@@ -104,7 +106,7 @@ impl Injector {
         restart
     }
 
-    /// Returns the disk space status that a node reports.
+    /// Returns the disk space status that a node reports, such as `enough` or `out`.
     pub(in crate::chaos) async fn room(&self, id: u64) -> Option<&'static str> {
         Some(self.observer.fetch_status(id).await?.storage.room)
     }
@@ -127,7 +129,8 @@ impl Injector {
         !self.exceptions().is_gone(id) && self.net.ids().contains(&id)
     }
 
-    /// Sets up the proxies, configuration and machine of a new node, without starting it.
+    /// Sets up a new node's network proxies, configuration, and the disk and clock controls for injecting faults,
+    /// without starting it.
     pub(in crate::chaos) async fn prepare(&self, own: NodePorts, members: &[u64]) -> std::io::Result<()> {
         self.net.open(own.id, own.peer).await?;
         let mut cluster = self.cluster();
@@ -148,7 +151,7 @@ impl Injector {
         self.observer.watch(id, address);
     }
 
-    /// Allows a node to exit because it was removed.
+    /// Records that a node's removal from the cluster was requested, so that its exit is not reported as a failure.
     pub(in crate::chaos) fn expect_removal(&self, id: u64) {
         self.exceptions().leaving.entry(id).or_default();
     }
@@ -169,7 +172,7 @@ impl Injector {
         }
     }
 
-    /// Returns the nodes whose removal was requested and that have not been retired yet.
+    /// Returns the nodes whose removal from the cluster was requested and that the harness still tracks.
     pub(in crate::chaos) fn leaving(&self) -> Vec<u64> {
         self.exceptions().leaving.keys().copied().collect()
     }
@@ -211,7 +214,8 @@ impl Injector {
         exceptions.leaving.remove(&id);
     }
 
-    /// Reports and restarts nodes that exited unexpectedly, and retires nodes that exited after their removal.
+    /// Reports and restarts nodes that exited unexpectedly, and stops tracking nodes that exited after their removal
+    /// from the cluster.
     pub(crate) fn check_exits(&self) {
         for id in self.net.ids() {
             let Some(status) = self.ended(id) else { continue };
@@ -247,7 +251,8 @@ impl Injector {
         cluster.ended(id)
     }
 
-    /// Returns the nodes that are neither gone nor being removed.
+    /// Returns the nodes that remain in the cluster: they have not lost their data, and their removal has not been
+    /// requested.
     pub(crate) fn staying(&self) -> Vec<u64> {
         let leaving = self.leaving();
         let mut ids = self.net.ids();

@@ -22,7 +22,8 @@ impl Deck {
         }
     }
 
-    /// Draws the next fault whose category is not busy.
+    /// Draws the next fault. Skips faults for which `busy` reports that another fault of the same category, such as
+    /// network faults, is active.
     pub(super) fn draw(&mut self, rng: &mut StdRng, busy: impl Fn(Category) -> bool) -> Option<Fault> {
         for _ in 0..2 {
             if let Some(at) = self.left.iter().rposition(|fault| !busy(fault.sort())) {

@@ -10,10 +10,10 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// The size of a disk. The image file is sparse.
+/// The size of each node's simulated disk. The image file is sparse.
 const SIZE: &str = "4G";
 
-/// A node's disk.
+/// A node's simulated disk: an ext4 image on a loop device, which can be filled or made to lose unsynced writes.
 #[derive(Debug)]
 pub(crate) struct Disk {
     image: PathBuf,

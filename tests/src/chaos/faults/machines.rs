@@ -9,10 +9,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::{Disk, Fault};
 use crate::{Clock, Cluster, clock, sync_shim};
 
-/// The usual default limit on open files.
+/// The limit on open files for nodes in a run that floods them with idle connections. It is the usual system default.
 const FILES_MAX: u32 = 1_024;
 
-/// The controls for one node's disk, clock and syncs. Each is present only if a fault of the run needs it.
+/// The controls for injecting faults into one node's disk, wall clock and disk syncs. Each is present only if a fault
+/// of the run needs it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Machine {
     pub(super) disk: Option<Arc<Disk>>,
@@ -20,14 +21,14 @@ pub(super) struct Machine {
     pub(super) syncs: Option<Syncs>,
 }
 
-/// The machines of all current and former nodes.
+/// The controls for injecting disk, clock and sync faults into all current and former nodes.
 pub(crate) struct Machines {
     faults: Vec<Fault>,
     machines: Mutex<BTreeMap<u64, Machine>>,
 }
 
 impl Machines {
-    /// Creates the machines for a run with the given faults.
+    /// Creates an empty set of per-node fault controls. `faults` determines which controls each node gets later.
     pub(crate) fn new(faults: &[Fault]) -> Self {
         Self {
             faults: faults.to_vec(),
@@ -35,7 +36,8 @@ impl Machines {
         }
     }
 
-    /// Prepares the machine of a node that has not been started yet.
+    /// Sets up the simulated disk, clock offset, sync failures and open file limit that the run's faults need, for a
+    /// node that has not been started yet.
     pub(crate) fn prepare(&self, cluster: &mut Cluster, id: u64) -> io::Result<()> {
         let dir = cluster.path().to_owned();
         let mut machine = Machine::default();
@@ -79,7 +81,7 @@ impl Machines {
     }
 }
 
-/// Injects failures into a node's syncs.
+/// Makes a node's disk syncs fail on request.
 #[derive(Clone, Debug)]
 pub(super) struct Syncs {
     /// While this file exists, the next sync fails. The failure removes the file.
@@ -94,7 +96,7 @@ impl Syncs {
         Self { armed }
     }
 
-    /// Makes the next sync fail.
+    /// Makes the node's next disk sync fail.
     pub(super) fn arm(&self) -> io::Result<()> {
         fs::write(&self.armed, "")
     }

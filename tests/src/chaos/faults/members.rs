@@ -24,17 +24,18 @@ const VOTERS_MAX: usize = 5;
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(100);
 /// The timeout of a single call to a member.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a call is retried until the cluster accepts it.
+/// How long a membership request is retried after transient errors.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long the membership may take to stabilize after the last fault.
 const STABILIZE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The interval between status requests or retries.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The percentage of joins that are aborted.
+/// The percentage of node joins that the chaos run aborts on purpose.
 const ABORT_PERCENT: u32 = 25;
-/// The percentage of nodes with a lost disk that are started again under their old id.
+/// The percentage of nodes with a lost disk that are started again under their old id, to check that the cluster
+/// rejects them.
 const REUSE_ID_PERCENT: u32 = 40;
-/// The probability of targeting the leader, in percent.
+/// The probability, in percent, that a node removal or drain targets the leader.
 const LEADER_PERCENT: u32 = 50;
 
 pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) -> Effect {
@@ -58,14 +59,14 @@ pub(super) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) 
     }
 }
 
-/// A description of the completed change, or the reason why it did not happen.
+/// A description of the completed membership change or leadership transfer, or the reason why it did not happen.
 type ChangeResult = Result<String, String>;
 
 /// A simulated operator who changes the membership.
 pub(in crate::chaos) struct Operator<'a> {
     injector: &'a Injector,
     pub(in crate::chaos) client: Client,
-    /// The only member that new nodes contact. With `None`, members are chosen at random.
+    /// The only cluster member that a joining node contacts. With `None`, members are chosen at random.
     pub(in crate::chaos) member: Option<u64>,
 }
 

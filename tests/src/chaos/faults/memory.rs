@@ -11,7 +11,7 @@ use super::node::kill;
 use super::schedule::{Effect, Injector};
 use crate::chaos::load;
 
-/// The maximum time for filling the memory.
+/// How long the `kill-full` fault may enqueue large jobs to bring the nodes to their memory limit.
 const FILL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The `memory_limit` of a run with these faults, in bytes.
@@ -23,7 +23,8 @@ pub(crate) fn memory_limit(faults: &[Fault]) -> u64 {
     }
 }
 
-/// Fills the memory, restarts all nodes and frees the memory again. It took effect if the memory was full and all nodes returned.
+/// Enqueues large jobs until the nodes reach their memory limit, kills and restarts all nodes, and cancels the jobs.
+/// The fault took effect if the memory was full and all nodes returned.
 pub(super) async fn kill_full(injector: &Injector, rng: &mut StdRng) -> Effect {
     let (jobs, full) = load::fill_memory(&injector.world, FILL_TIMEOUT).await;
     let killed = kill(injector, &injector.net.ids(), 0, rng).await;

@@ -37,8 +37,8 @@ pub enum Fault {
     KillAll,
     /// Kills a node with SIGKILL several times while it is starting.
     KillStart,
-    /// Fills the memory until jobs are rejected, then kills and restarts all nodes. Lowers `memory_limit` for the whole
-    /// run.
+    /// Enqueues jobs until they are rejected for lack of memory, then kills and restarts all nodes. Lowers
+    /// `memory_limit` for the whole run.
     KillFull,
     /// Freezes a node with SIGSTOP and resumes it with SIGCONT.
     Pause,
@@ -58,11 +58,11 @@ pub enum Fault {
     Blackhole,
     /// Drops a fraction of the packets on some links. Needs root.
     Loss,
-    /// Delays all traffic on some links.
+    /// Delays all traffic on some links between nodes.
     Delay,
-    /// Closes connections in the middle of a transfer.
+    /// Closes connections between nodes in the middle of a transfer.
     Cut,
-    /// Limits the bandwidth of some links.
+    /// Limits the bandwidth of some links between nodes.
     Throttle,
     /// Limits all links to 10 Mbit/s while jobs of the maximum size are enqueued.
     SlowLinks,
@@ -74,9 +74,9 @@ pub enum Fault {
     WorkerDrop,
     /// Makes a worker silent for longer than its session's TTL, after which it continues.
     WorkerHang,
-    /// Makes a worker send reports twice.
+    /// Makes a worker report the outcomes of attempts twice.
     DoubleReport,
-    /// Makes a worker send reports after their leases were lost.
+    /// Makes a worker report the outcomes of attempts after their leases were lost.
     LateReport,
     /// Kills a node, corrupts its log or state on disk, and restarts it.
     Damage,
@@ -88,7 +88,7 @@ pub enum Fault {
     ClockJump,
     /// Sets the leader's wall clock a year ahead for two seconds.
     ClockYear,
-    /// Makes a sync fail on a node, which must then exit and recover its data after a restart.
+    /// Makes a disk sync fail on a node, which must then exit and recover its data after a restart.
     SyncFail,
     /// Adds a node. Some joins are aborted.
     AddNode,
@@ -105,13 +105,13 @@ pub enum Fault {
 /// The part of the system that a fault affects. Only one fault of each category is active at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Category {
-    /// The cluster's membership.
+    /// Faults that add, remove, replace or drain nodes, or transfer leadership.
     Members,
-    /// The node processes.
+    /// Faults in a node's process, disk or clock.
     Node,
-    /// The links between nodes.
+    /// Faults in the network links between nodes.
     Network,
-    /// The workers.
+    /// Faults that make workers crash, hang, or report twice or late.
     Worker,
 }
 
@@ -253,7 +253,7 @@ impl Fault {
         }
     }
 
-    /// Returns the kind under which the fault is recorded in the history.
+    /// Returns the broader kind of fault under which this one is recorded in the run's history, for the checkers.
     pub(crate) fn kind(self) -> FaultKind {
         match self {
             Self::Kill | Self::KillTwo | Self::KillAll | Self::KillStart | Self::KillFull => FaultKind::Kill,
@@ -281,7 +281,8 @@ impl Fault {
         }
     }
 
-    /// Returns the number of copies of the fault in the deck.
+    /// Returns the fault's relative frequency: the number of its copies in the shuffled list from which faults are
+    /// drawn.
     pub(crate) fn weight(self) -> usize {
         match self {
             Self::Kill | Self::Pause => 3,

@@ -14,19 +14,19 @@ use super::schedule::{Effect, Injector};
 use crate::chaos::load;
 use crate::chaos::net::{Mode, Net};
 
-/// The probability of targeting the leader, in percent.
+/// The probability, in percent, that a network fault targets the leader.
 const LEADER_PERCENT: u32 = 60;
 /// The bandwidth of a slow link in bytes per second: 10 Mbit/s.
 const SLOW_LINK_RATE: u64 = 1_250_000;
 /// The time in which a cluster with slow links must accept a call once no further fault starts. It covers the rest of the
 /// current faults, an election, and resending the largest job.
 const SLOW_RECOVERY: Duration = Duration::from_mins(2);
-/// The number of idle connections to open.
+/// The number of idle connections with which the `idle-connections` fault floods a node.
 const IDLE_CONNECTIONS: usize = 1_000;
 /// How long a flapping link stays down or up.
 const FLAP_INTERVAL: Duration = Duration::from_millis(100);
-/// The maximum duration of a blackhole, in milliseconds. By then, TCP has backed off to one retransmission every few
-/// seconds.
+/// The maximum time for which the `blackhole` fault drops all packets on a link, in milliseconds. By then, TCP has
+/// backed off to one retransmission every few seconds.
 const MAX_BLACKHOLE_MS: u64 = 12_000;
 
 /// Injects a network fault. The fault took effect if it affected any traffic.
@@ -138,8 +138,9 @@ async fn slow_links(injector: &Injector, rng: &mut StdRng) -> Effect {
     }
 }
 
-/// Starts no further fault until the cluster accepts a call. Every change of leader restarts the transfer of a large log
-/// entry, so a cluster with slow links cannot be required to make progress while its leaders are being killed.
+/// Starts no further fault until the cluster acknowledges an enqueue, and returns whether it did so in time. Every
+/// change of leader restarts the transfer of a large log entry, so a cluster with slow links cannot be required to make
+/// progress while its leaders are being killed.
 async fn accepts_calls_without_other_faults(injector: &Injector) -> bool {
     let calls = &injector.world.calls;
     let before = calls.acknowledged();
@@ -227,7 +228,7 @@ fn split(net: &Net, node: u64, rng: &mut StdRng) -> (Vec<u64>, Vec<u64>) {
     (others, majority)
 }
 
-/// Returns two groups of nodes, and the bridge node between them.
+/// Randomly splits the nodes into two groups to be partitioned from each other, and one node that both can still reach.
 fn bridge(net: &Net, rng: &mut StdRng) -> (Vec<u64>, u64, Vec<u64>) {
     let mut ids = net.ids();
     ids.shuffle(rng);

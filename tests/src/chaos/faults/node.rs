@@ -15,9 +15,9 @@ use crate::damage;
 
 /// How long a node may take to notice that its disk has free space again.
 const DISK_RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long to wait for a node's next sync while other faults are active.
+/// How long to wait for a node to perform the disk sync that was set to fail, while other faults are active.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(15);
-/// The probability of targeting the leader, in percent.
+/// The probability, in percent, that a process, disk or clock fault targets the leader.
 const LEADER_PERCENT: u32 = 60;
 /// The length of a year in seconds.
 const YEAR: i64 = 365 * 24 * 60 * 60;
@@ -89,7 +89,8 @@ pub(super) async fn kill(injector: &Injector, ids: &[u64], in_start: usize, rng:
     }
 }
 
-/// Freezes all nodes or all followers. It does not wait for them afterwards, because I45 needs the exact length of the outage.
+/// Freezes all nodes or all followers. It does not wait for them afterwards, because the checker for outages (I45)
+/// needs the exact length of the outage.
 async fn outage(injector: &Injector, rng: &mut StdRng) -> Effect {
     let spared = injector.observer.leader().filter(|_| rng.random_bool(0.5));
     let frozen: Vec<(u64, u32)> = {
@@ -243,7 +244,7 @@ async fn sync_fail(injector: &Injector, rng: &mut StdRng) -> Effect {
 }
 
 /// Kills a node, corrupts its log or state, and restarts it. The fault took effect if the node detected the corruption.
-/// The node must be refilled within [`RECOVERY_TIMEOUT`], and no other node fault starts until then.
+/// The node must repair itself from its peers within [`RECOVERY_TIMEOUT`], and no other node fault starts until then.
 async fn damage(injector: &Injector, rng: &mut StdRng) -> Effect {
     let Ok(_held) = injector.data.try_lock() else {
         return skipped_for_lost_data();
@@ -279,8 +280,8 @@ async fn damage(injector: &Injector, rng: &mut StdRng) -> Effect {
     }
 }
 
-/// Waits until a node has all its data, which may require a refill. Reports a problem if that takes longer than
-/// [`RECOVERY_TIMEOUT`].
+/// Waits until a node has all its data, which it may have to fetch from its peers. Reports a problem if that takes
+/// longer than [`RECOVERY_TIMEOUT`].
 async fn wait_until_refilled(injector: &Injector, id: u64, after: &str) -> bool {
     let since = Instant::now();
     let mut refilled = false;

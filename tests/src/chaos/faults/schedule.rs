@@ -38,8 +38,8 @@ pub(crate) struct Injector {
     pub(crate) workers: Workers,
     pub(crate) log: Log,
     pub(crate) exceptions: Mutex<Exceptions>,
-    /// Held from the loss or corruption of a node's data until the node is refilled or replaced. If several nodes lost
-    /// their data at once, the cluster could not regain a quorum.
+    /// A lock that is held from the loss or corruption of a node's data until the node is repaired or replaced. If
+    /// several nodes lost their data at once, the cluster could not regain a quorum.
     pub(crate) data: tokio::sync::Mutex<()>,
     /// The id of the next node that joins.
     pub(crate) next_id: AtomicU64,

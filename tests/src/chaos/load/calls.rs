@@ -11,7 +11,7 @@ use super::convert::{self, id, job_id};
 use super::producer::{Producer, seen, state};
 use crate::chaos::work::DRAINED_WORKER;
 
-/// The states by which the workload purges.
+/// The final job states, from which the workload chooses when it purges the history.
 const FINISHED: [JobState; 4] = [
     JobState::Succeeded,
     JobState::Dead,
@@ -20,7 +20,7 @@ const FINISHED: [JobState; 4] = [
 ];
 
 impl Producer {
-    /// Makes the call for an action once, without recording it.
+    /// Makes the client library call for a workload action once, without recording it in the run's history.
     pub(super) async fn call(&self, action: &Action) -> Result<Answer, Error> {
         let ids = |jobs: &[muster_core::JobId]| jobs.iter().copied().map(job_id).collect::<Vec<_>>();
         let grace = |grace: &Option<u64>| grace.map(Duration::from_millis);
@@ -192,7 +192,8 @@ fn done<T>(result: Result<T, Error>) -> Result<Answer, Error> {
     result.map(|_| Answer::Done)
 }
 
-/// Combines the outcomes of several jobs. The call is unknown if any job is, and failed if every job was rejected.
+/// Combines the per-job results of a bulk enqueue into one. The outcome is unknown if that of any job is, and a failure
+/// if every job was rejected.
 fn combine_results(results: Vec<Result<Enqueued, Error>>) -> Result<Vec<Option<Enqueued>>, Error> {
     let mut all = Vec::new();
     let mut rejection = None;

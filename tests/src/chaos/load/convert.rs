@@ -25,12 +25,12 @@ pub(crate) fn now_ms() -> u64 {
     since.map_or(0, |since| since.as_millis() as u64)
 }
 
-/// Converts a job id to the type that histories use.
+/// Converts a client library job id to the type used in a run's recorded history.
 pub(crate) fn id(id: JobId) -> Id {
     Id(id.as_uuid().as_u128())
 }
 
-/// Converts a job id to the type that the workload uses.
+/// Converts a client library job id to the state machine's id type, which the workload generator uses.
 pub(super) fn core_id(job: JobId) -> muster_core::JobId {
     muster_core::JobId(id(job).0)
 }
@@ -51,7 +51,7 @@ pub(super) fn raw_job(spec: &JobSpec) -> RawJob {
     RawJob::new(&*spec.kind, padded(&spec.payload.data, bytes))
 }
 
-/// Converts the options of a job, except for its id.
+/// Converts the options of a generated job, except for its id, to the client library's enqueue options.
 pub(super) fn options(spec: &JobSpec) -> Enqueue {
     let own = &*spec.options;
     let mut options = Enqueue::new()
@@ -136,12 +136,12 @@ fn with_extras(mut options: Enqueue, spec: &JobSpec) -> Enqueue {
         .on_conflict(on_conflict)
 }
 
-/// Converts a job that a client enqueues.
+/// Converts a generated job to the arguments of a client library enqueue call, including its id and tenant.
 pub(super) fn job(spec: &JobSpec) -> (RawJob, Enqueue) {
     (raw_job(spec), options(spec).id(job_id(spec.id)).tenant(&*spec.tenant))
 }
 
-/// Converts a callback or a child job.
+/// Converts a generated batch callback or child job to the client library's type.
 pub(crate) fn new_job(spec: &JobSpec) -> NewJob {
     NewJob::raw(raw_job(spec), options(spec)).expect("the workload's jobs are valid")
 }
@@ -215,7 +215,8 @@ pub(super) fn event(new: &muster_core::NewEvent) -> Event {
         .fold(event, |event, (key, value)| event.metadata(&**key, &**value))
 }
 
-/// Returns the defaults to set and the defaults to clear.
+/// Converts a generated change of a queue's or kind's default job options to the client library's types: the defaults
+/// to set and the options to clear.
 pub(super) fn defaults(command: &muster_core::SetDefaults) -> (JobDefaults, Vec<JobOption>) {
     let mut set = JobDefaults::default();
     (set.max_attempts, set.backoff) = (command.set.max_attempts, command.set.backoff.as_ref().map(backoff));
@@ -227,7 +228,8 @@ pub(super) fn defaults(command: &muster_core::SetDefaults) -> (JobDefaults, Vec<
     (set, cleared.map(|(_, option)| option).collect())
 }
 
-/// Converts a tenant's settings, except for retention, which is fixed when the tenant is created.
+/// Converts generated tenant settings to a client library update, except for retention, which is fixed when the tenant
+/// is created.
 pub(super) fn tenant_change(settings: &muster_core::TenantSettings) -> TenantChange {
     TenantChange {
         weight: Some(settings.weight),

@@ -27,14 +27,15 @@ pub(crate) use tenants::{API, TENANTS, create};
 use self::producer::Producer;
 use crate::chaos::world::World;
 
-/// The number of concurrent producers, excluding the operator and the watchers.
+/// The number of concurrent clients that perform the generated workload, excluding the client that pauses queues and
+/// the clients that watch jobs.
 const PRODUCERS: u32 = 32;
 /// The number of clients that watch individual jobs.
 const WATCHERS: u32 = 8;
 
-/// The payload size of the jobs that fill the log.
+/// The payload size, in bytes, of the jobs that are enqueued to grow the Raft log.
 const BULK_BYTES: u64 = 100_000;
-/// The delay between two jobs that fill the log.
+/// The delay between two of the jobs that are enqueued to grow the Raft log.
 const BULK_INTERVAL: Duration = Duration::from_millis(25);
 
 fn with_payload(mut spec: JobSpec, bytes: u64) -> JobSpec {
@@ -66,7 +67,8 @@ pub(crate) async fn fill_memory(world: &Arc<World>, time: Duration) -> (Vec<Targ
     (jobs, false)
 }
 
-/// Performs and records actions. Returns whether all of them succeeded.
+/// Makes the API calls for workload actions, and records them in the run's history. Returns whether all of them
+/// succeeded.
 pub(crate) async fn perform(world: &Arc<World>, actions: Vec<Action>) -> bool {
     let mut producer = Producer::new(Arc::clone(world), 30_001);
     let mut succeeded = true;
@@ -107,7 +109,8 @@ pub(crate) async fn enqueue_large(world: &Arc<World>, number: u32, accepted: &At
     }
 }
 
-/// Starts all clients. Their tasks finish when the run is over and they have resumed everything that they paused.
+/// Starts all clients of a chaos run. Their tasks finish when the run is over and they have resumed everything that
+/// they paused.
 pub(crate) fn start(world: &Arc<World>, rate: u32) -> Vec<JoinHandle<()>> {
     let mut tasks = Vec::new();
     for number in 0..PRODUCERS {

@@ -16,10 +16,11 @@ use super::producer::Producer;
 use super::{CALM, PROFILE};
 use crate::chaos::world::World;
 
-/// The operator's client number, which is higher than those of the producers.
+/// The number of the client that pauses queues and kinds, which selects its random seed and first node. It is higher
+/// than the producers' numbers.
 const NUMBER: u32 = 1_000;
 
-/// Returns a job that waits for an hour. `end::drain` cancels any that remain.
+/// Returns a probe job, which is delayed by an hour so that it does not run. `end::drain` cancels any that remain.
 pub(super) fn probe(tenant: &str) -> JobSpec {
     JobSpec {
         available_at: now_ms() + 3_600_000,
@@ -79,7 +80,7 @@ impl Producer {
         self.set_paused(tenant, &pause(false), false).await;
     }
 
-    /// Purges several states concurrently, so that the purges share a log entry.
+    /// Sends concurrent history purges for several final job states, so that the purges share a log entry.
     async fn purge(&mut self) {
         let (tenant, queue) = (self.rng.pick(PROFILE.managed_tenants), self.rng.pick(PROFILE.queues));
         let purges = [JobState::Cancelled, JobState::Dead, JobState::Succeeded].map(|state| Action::Purge {
@@ -93,7 +94,8 @@ impl Producer {
             .settle(OperationKind::Purge, call, None, result.map(|_| Answer::Done));
     }
 
-    /// Retries until the call succeeds, even after the run is over.
+    /// Pauses or resumes a queue or kind, and records the call with a bound on its log index. Retries until the call
+    /// succeeds, even after the run is over.
     async fn set_paused(&mut self, tenant: &str, action: &Action, paused: bool) {
         let mut bound = if paused { None } else { self.current_index(tenant).await };
         loop {
@@ -102,7 +104,7 @@ impl Producer {
             let result = self.call(action).await;
             let done = result.is_ok();
             if paused && done {
-                // A process makes one call at a time, so the probe needs its own.
+                // A client in the recorded history makes one call at a time, so the probe job needs a separate client.
                 bound = Self::new(Arc::clone(&self.world), NUMBER + 1)
                     .current_index(tenant)
                     .await;
@@ -115,7 +117,8 @@ impl Producer {
         }
     }
 
-    /// Returns the log index at which a new probe was accepted.
+    /// Finds the current log index by enqueueing a delayed job, reading the index at which it was accepted, and
+    /// cancelling it.
     async fn current_index(&mut self, tenant: &str) -> Option<u64> {
         let job = Target {
             tenant: tenant.into(),

@@ -16,10 +16,10 @@ use super::convert::{core_id, id, job_id, now_ms};
 use super::{PROFILE, TENANTS, services};
 use crate::chaos::world::World;
 
-/// The number of times that a call is made while its outcome is unknown.
+/// The maximum number of times that a call is made while its outcome is unknown.
 const TRIES: usize = 8;
 
-/// A client of all tenants.
+/// A client that performs workload actions for all tenants, one at a time, and records them in the run's history.
 pub(super) struct Producer {
     pub(super) world: Arc<World>,
     pub(super) process: Process,
@@ -72,7 +72,7 @@ impl Producer {
         self.clients[tenant].clone()
     }
 
-    /// Whether the jobs of all tenants go through one client, which sends them together.
+    /// Whether this producer enqueues the jobs of all tenants through one client, which sends them together.
     fn is_shared(&self) -> bool {
         self.number.is_multiple_of(2)
     }
@@ -104,7 +104,8 @@ impl Producer {
         let _ = self.perform(&action).await;
     }
 
-    /// Performs and records an action. Calls that are safe to retry are retried while their outcome is unknown.
+    /// Makes the API call for a workload action, and records it in the run's history. Calls that are safe to retry are
+    /// retried while their outcome is unknown.
     pub(super) async fn perform(&mut self, action: &Action) -> Result<Answer, Error> {
         let tries = match action {
             Action::Redrive { tenant, choice, new_id } => {
@@ -192,7 +193,7 @@ pub(super) fn seen(job: JobId, info: &JobInfo) -> JobSeen {
     }
 }
 
-/// Converts a job state to the type that histories use.
+/// Converts a client library job state to the type used in a run's recorded history.
 pub(crate) fn state(state: JobState) -> State {
     match state {
         JobState::Scheduled => State::Scheduled,

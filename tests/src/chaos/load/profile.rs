@@ -1,4 +1,4 @@
-//! The chaos test's profile of the workload.
+//! The tenants, queues, job kinds and limits from which the chaos test's workload is generated.
 
 use std::ops::Range;
 
@@ -7,10 +7,12 @@ use muster_sim::workload::{Kind, Profile};
 
 use super::tenants::API;
 
-/// Kinds that only the operator pauses and resumes.
+/// The job kinds that the random workload never pauses. A dedicated client pauses and resumes them at known log
+/// indexes.
 pub(crate) const CALM: [&str; 4] = ["calm-1", "calm-2", "calm-3", "calm-4"];
 
-/// `argument` is the number of milliseconds to work, or the number of attempts that fail.
+/// Defines a job kind of the workload. `argument` is the range of the number in a job's payload: the milliseconds to
+/// work, or the number of attempts that fail.
 const fn kind(name: &'static str, weight: u64, argument: Range<u64>, attempts: u64) -> Kind {
     Kind {
         name,

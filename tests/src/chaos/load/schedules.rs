@@ -1,4 +1,4 @@
-//! Schedules that tick every second throughout a run.
+//! Schedules that enqueue a job every second throughout a chaos run.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::chaos::end::DRAIN_TIMEOUT;
 use crate::chaos::world::World;
 use crate::eventually;
 
-/// The name, overlap policy and job duration in milliseconds of each schedule. Some jobs are still running at the next
-/// tick.
+/// The name, overlap policy and job duration in milliseconds of each schedule. Some jobs are still running when the
+/// schedule is next due.
 const SCHEDULES: [(&str, Overlap, &str); 3] = [
     ("overlaps", Overlap::Allow, "5"),
     ("skips", Overlap::Skip, "900"),

@@ -41,7 +41,8 @@ fn request<T>(tenant: &str, message: T) -> Request<T> {
     request
 }
 
-/// Makes the call for an action once, without recording it.
+/// Makes the gRPC call for a rollout, replay or debug mode action of the workload once, without recording it in the
+/// run's history.
 pub(super) async fn call(world: &World, action: &Action) -> Result<(), Status> {
     let node = any_node(world);
     match action {
@@ -164,7 +165,7 @@ pub(super) async fn alerts(world: Arc<World>) {
     .await;
 }
 
-/// Records the usage that one node has metered.
+/// Reads the billable usage per tenant and kind from one node, and records it in the run's history.
 pub(crate) async fn record_usage(world: &World, node: u64) -> Result<(), Status> {
     let address = world
         .addresses

@@ -9,17 +9,18 @@ use muster_sim::history::{
 
 use crate::chaos::world::World;
 
-/// The settings of a tenant.
+/// The name and settings of a tenant that every chaos run creates.
 pub(crate) struct Tenant {
     pub(crate) name: &'static str,
     weight: u32,
     order: PriorityOrder,
     guaranteed_slots: u32,
-    /// Larger payloads go to the object store.
+    /// The largest payload, in bytes, that the cluster stores itself for this tenant. Larger payloads go to the object
+    /// store.
     payload_bytes_max: u32,
 }
 
-/// The tenants of every run.
+/// The tenants that every chaos run creates.
 pub(crate) const TENANTS: [Tenant; 3] = [
     Tenant {
         name: "heavy",
@@ -47,13 +48,13 @@ pub(crate) const TENANTS: [Tenant; 3] = [
 /// The largest payload size that can be configured.
 pub(super) const PAYLOAD_BYTES_MAX: u32 = 8 << 20;
 
-/// The limit key that some jobs report as throttled.
+/// The name of the limit key for a simulated external API, which some job handlers report as throttled.
 pub(crate) const API: &str = "api";
 
 /// A limit rule: level, tenant pattern, name pattern, (tokens per second, burst), and concurrency.
 type Rule = (Level, &'static str, &'static str, Option<(u32, u32)>, u32);
 
-/// The rules that apply unchanged throughout the run.
+/// The rate and concurrency limits that apply unchanged throughout a chaos run.
 const RULES: [Rule; 6] = [
     (Level::Cluster, "", "", Some((900, 300)), 0),
     (Level::Tenant, "narrow", "", None, 24),
@@ -120,7 +121,7 @@ pub(crate) async fn create(world: &World) -> Result<(), Error> {
     client.tenants().await.map(drop)
 }
 
-/// Converts a rule to the type that histories use.
+/// Converts a rate or concurrency limit to the type used in a run's recorded history.
 fn recorded((level, tenants, names, rate, concurrency): &Rule) -> LimitRule {
     let or_wildcard = |pattern: &str| if pattern.is_empty() { "*".into() } else { pattern.into() };
     LimitRule {

@@ -12,7 +12,8 @@ use super::convert::{id, job_id, now_ms};
 use super::producer::{Producer, seen, state};
 use crate::chaos::world::World;
 
-/// The first watcher's client number, which is higher than those of the producers and the operator.
+/// The number of the first client that watches jobs, which selects its random seed and first node. It is higher than
+/// the numbers of the producers and of the client that pauses queues.
 const NUMBER: u32 = 2_000;
 /// How long to wait for one job to finish.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(8);
@@ -34,7 +35,7 @@ pub(super) async fn run(world: Arc<World>, number: u32) {
 }
 
 impl Producer {
-    /// Records the updates of a watch until the job finishes.
+    /// Watches a job and records each change of its state in the run's history, until the job finishes.
     async fn watch(&mut self, job: JobId, tenant: &'static str) {
         let call = self.process.invoke(Operation::Watch {
             tenant: tenant.into(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The faults that currently apply to a flow.
+/// The network faults that currently apply to the traffic from one node to another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mode {
     /// Whether traffic is held until the fault ends, as when a route is lost and TCP retransmits.
@@ -42,7 +42,7 @@ impl Mode {
     }
 }
 
-/// Counts the traffic that faults have affected.
+/// Counts the bytes and connections that injected network faults have affected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Affected {
     /// The number of bytes that were held, delayed or throttled.
@@ -52,7 +52,7 @@ pub(crate) struct Affected {
 }
 
 impl Affected {
-    /// Returns whether more traffic was affected after the snapshot `before`.
+    /// Returns whether faults have affected more traffic than in the earlier counts `before`.
     pub(crate) fn since(self, before: Self) -> bool {
         self.bytes > before.bytes || self.connections > before.connections
     }
@@ -67,7 +67,7 @@ impl Sum for Affected {
     }
 }
 
-/// The traffic from one node to another, across all their connections.
+/// The traffic from one node to another across all their proxied connections, and the network faults that apply to it.
 pub(crate) struct Flow {
     mode: watch::Sender<Mode>,
     cuts: watch::Sender<u64>,
@@ -80,7 +80,8 @@ pub(crate) struct Flow {
     connections: AtomicU64,
 }
 
-/// The number of time slices per second in a throttled flow. Connections take turns sending one slice of bytes.
+/// The number of time slices per second on a link with limited bandwidth. Connections take turns sending one slice of
+/// bytes.
 const SLICES_PER_SECOND: u64 = 100;
 
 impl Default for Flow {
@@ -97,7 +98,8 @@ impl Default for Flow {
 }
 
 impl Flow {
-    /// Sets the flow's mode. A mode that rejects connections also closes the open ones.
+    /// Sets the network faults for this direction of the link. A mode that rejects connections also closes the open
+    /// ones.
     pub(crate) fn set(&self, mode: Mode) {
         self.mode.send_replace(mode);
         if mode.refuse {
@@ -142,7 +144,8 @@ impl Flow {
         let _ = mode.wait_for(|mode| !mode.hold).await;
     }
 
-    /// Returns the number of bytes that a connection may send in one turn.
+    /// Returns the number of bytes that a connection may send before it must let other connections use the link's
+    /// limited bandwidth.
     pub(super) fn turn(&self) -> usize {
         match self.mode().rate {
             0 => usize::MAX,
@@ -150,7 +153,7 @@ impl Flow {
         }
     }
 
-    /// Waits for the time that it takes to transmit `bytes` at the flow's rate.
+    /// Waits for the time that it takes to transmit `bytes` at the link's limited bandwidth.
     pub(super) async fn pass(&self, bytes: usize) {
         let rate = self.mode().rate;
         if rate == 0 {
@@ -165,7 +168,7 @@ impl Flow {
         tokio::time::sleep_until(passed).await;
     }
 
-    /// Counts `bytes` as affected if any fault is active.
+    /// Adds `bytes` to the count of traffic affected by faults, if any fault is active on this link.
     pub(super) fn note(&self, bytes: usize) {
         let mode = self.mode();
         if mode != Mode::default() {

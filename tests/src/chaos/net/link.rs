@@ -13,9 +13,10 @@ use tokio::time::Instant;
 
 use super::flow::Flow;
 
-/// The maximum size of one read.
+/// The maximum number of bytes that the proxy reads from a connection at once.
 const CHUNK: usize = 16 << 10;
-/// The maximum number of chunks in flight. Beyond this, the sender's TCP window fills, as it does on a slow network.
+/// The maximum number of chunks that the proxy buffers per direction of a connection. Beyond this, the sender's TCP
+/// window fills, as it does on a slow network.
 const CHUNKS: usize = 256;
 
 /// Spawns a task that accepts connections on `address` and proxies them to the local `port`. Aborting the task does not
@@ -63,7 +64,8 @@ async fn serve(near: TcpStream, port: u16, forward: Arc<Flow>, reverse: Arc<Flow
     }
 }
 
-/// Copies one direction of a connection, until either side closes it or the flow cuts it.
+/// Copies one direction of a proxied connection while applying the faults of `flow`, until either side closes it or a
+/// fault cuts it.
 async fn pump(from: OwnedReadHalf, to: OwnedWriteHalf, flow: &Flow) {
     let (chunks, arriving) = mpsc::channel(CHUNKS);
     let reading = async {

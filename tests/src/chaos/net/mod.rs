@@ -25,7 +25,8 @@ use packets::{LossyLinks, PacketLoss};
 /// The highest node id for which a proxy address exists.
 pub(crate) const MAX_NODE_ID: u64 = 250;
 
-/// All links of a cluster.
+/// The network between a test cluster's nodes: a TCP proxy for each ordered pair of nodes, into which faults can be
+/// injected.
 pub(crate) struct Net {
     /// The port on which all proxies listen.
     port: u16,
@@ -34,9 +35,9 @@ pub(crate) struct Net {
 
 #[derive(Default)]
 struct Links {
-    /// The current nodes and their real peer ports.
+    /// The id of each current node, and the port on which the node itself listens for peers, behind the proxies.
     nodes: BTreeMap<u64, u16>,
-    /// The flow of each ordered pair of nodes, including nodes that have been removed.
+    /// The fault state of the traffic from each node to each other node, including nodes that have been removed.
     flows: BTreeMap<(u64, u64), Arc<Flow>>,
     proxies: BTreeMap<(u64, u64), JoinHandle<()>>,
 }
@@ -112,7 +113,7 @@ impl Net {
         self.links().nodes.keys().copied().collect()
     }
 
-    /// Returns the flow from one node to another.
+    /// Returns the fault controls for the traffic from one node to another.
     pub(crate) fn flow(&self, from: u64, to: u64) -> Arc<Flow> {
         Arc::clone(self.links().flows.entry((from, to)).or_default())
     }
@@ -128,20 +129,20 @@ impl Net {
         pairs
     }
 
-    /// Sets the mode of the given flows.
+    /// Sets the network faults for the traffic of each (sender, receiver) pair of nodes.
     pub(crate) fn set(&self, pairs: &[(u64, u64)], mode: Mode) {
         for (from, to) in pairs {
             self.flow(*from, *to).set(mode);
         }
     }
 
-    /// Returns the total traffic that faults have affected on the given flows.
+    /// Returns the total traffic that faults have affected between the given (sender, receiver) pairs of nodes.
     pub(crate) fn affected(&self, pairs: &[(u64, u64)]) -> Affected {
         pairs.iter().map(|(from, to)| self.flow(*from, *to).affected()).sum()
     }
 
-    /// Makes the kernel drop `percent` percent of the packets of the given flows, until the returned guard is dropped.
-    /// Only one guard can exist at a time.
+    /// Makes the kernel drop `percent` percent of the packets between the given (sender, receiver) pairs of nodes,
+    /// until the returned guard is dropped. Only one guard can exist at a time.
     pub(crate) fn lose(&self, pairs: &[(u64, u64)], percent: u32) -> std::io::Result<PacketLoss> {
         let lossy = LossyLinks {
             to: pairs.iter().map(|(from, to)| self.address(*from, *to).ip()).collect(),
@@ -150,7 +151,7 @@ impl Net {
         PacketLoss::begin(self.port, &lossy, percent)
     }
 
-    /// Removes all faults from all flows.
+    /// Removes all faults from the proxied links between nodes.
     pub(crate) fn heal(&self) {
         for flow in self.links().flows.values() {
             flow.set(Mode::default());

@@ -17,25 +17,25 @@ use super::session::{Session, attempt, report};
 use super::{EFFECT_TIMEOUT, TTL};
 use crate::chaos::world::World;
 
-/// The worker's concurrency.
+/// The number of slots of a worker that misbehaves on request.
 const CONCURRENCY: u32 = 24;
 
-/// An instruction that makes the worker misbehave or stop.
+/// An instruction that makes a test worker misbehave or stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Instruction {
     /// Drop the connection as soon as jobs are running, and discard all state.
     Die,
     /// Send nothing for the given time, while the connection stays open and the handlers keep running. Then continue.
     Hang(Duration),
-    /// Send the next reports twice.
+    /// Report the outcomes of the next attempts twice.
     Repeat,
-    /// Hold back the next reports until their leases are lost, then send them.
+    /// Hold back the outcomes of the next attempts until their leases are lost, then report them.
     Delay,
     /// Stop the worker.
     Stop,
 }
 
-/// A handle for sending instructions to a faulty worker.
+/// A handle to a test worker that can be instructed to crash, hang, or report outcomes twice or late.
 pub(crate) struct FaultyWorker {
     instructions: mpsc::Sender<(Instruction, oneshot::Sender<bool>)>,
 }
@@ -59,18 +59,19 @@ impl FaultyWorker {
     }
 }
 
-/// An instruction that is being carried out.
+/// An instruction to misbehave that a test worker is carrying out, and the channel on which it reports whether that had
+/// an effect.
 struct ActiveInstruction {
     order: Instruction,
     seen: oneshot::Sender<bool>,
     until: Instant,
 }
 
-/// A report that has not been acknowledged yet.
+/// The reported outcome of an attempt, which the node has not acknowledged yet.
 struct PendingReport {
     job: Id,
     how: How,
-    /// The number of sent copies that have not been acknowledged.
+    /// The number of times that this report was sent without being acknowledged yet.
     copies: u32,
 }
 
@@ -91,7 +92,7 @@ struct WorkerTask {
     ends: mpsc::UnboundedSender<(Attempt, How)>,
     ended: mpsc::UnboundedReceiver<(Attempt, How)>,
     pending_reports: HashMap<u64, PendingReport>,
-    /// Reports that are being held back, with the time at which each is sent.
+    /// The outcomes of attempts that are deliberately reported late, with the time at which each is sent.
     late: Vec<(Instant, Attempt, How)>,
     leases_lost: u64,
     credits: u32,
@@ -214,7 +215,7 @@ impl WorkerTask {
         });
     }
 
-    /// Completes the current instruction, and reports whether it took effect.
+    /// Ends the current instruction to misbehave, and notifies the fault injector whether it took effect.
     fn complete_instruction(&mut self, effect: bool) {
         if let Some(active) = self.active.take() {
             let _ = active.seen.send(effect);
@@ -332,7 +333,8 @@ impl WorkerTask {
         reports.into_iter().all(|one| self.send(session, vec![one]))
     }
 
-    /// Records that a report is about to be sent, and returns the report.
+    /// Records an attempt's outcome in the run's history and as awaiting acknowledgement, and returns the report to
+    /// send.
     fn note(&mut self, attempt: &Attempt, how: How, copies: u32) -> v1::AttemptReport {
         let Attempt { job, fence, .. } = *attempt;
         self.log.ended(job, fence, how);

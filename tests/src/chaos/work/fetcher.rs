@@ -12,7 +12,7 @@ use super::library::result;
 use crate::chaos::world::World;
 
 const NAME: &str = "fetcher";
-/// The delay between two heartbeats, and between two fetches.
+/// The polling worker's delay between two heartbeats, and between two requests for jobs.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Fetches and runs one tenant's jobs until the run is over.

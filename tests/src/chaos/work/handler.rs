@@ -8,7 +8,7 @@ use muster_sim::history::{How, Id, WorkerLog};
 use crate::chaos::load::CALM;
 use crate::chaos::world::World;
 
-/// All job kinds.
+/// The job kinds that the workers of a chaos run handle.
 pub(super) const KINDS: [&str; 7 + CALM.len()] = [
     "work", "long", "flaky", "moody", "fatal", "doomed", "stuck", CALM[0], CALM[1], CALM[2], CALM[3],
 ];
@@ -22,7 +22,8 @@ pub(super) struct Attempt {
     pub(super) fence: u64,
     pub(super) number: u32,
     pub(super) kind: String,
-    /// The number at the start of the payload.
+    /// The number at the start of the payload: the milliseconds to work or the number of attempts that fail, depending
+    /// on the job's kind.
     pub(super) argument: u32,
 }
 
@@ -34,8 +35,8 @@ impl Attempt {
         first.and_then(|number| number.parse().ok()).unwrap_or(0)
     }
 
-    /// Runs the attempt and returns its outcome. Writes to the fenced resource at the start and at the end. `stop`
-    /// completes when cancellation is requested.
+    /// Runs the attempt and returns its outcome. At the start and at the end, it writes to a simulated external
+    /// resource that checks fencing tokens. `stop` completes when cancellation is requested.
     pub(super) async fn run(&self, world: &World, log: &WorkerLog, stop: impl Future<Output = ()>) -> How {
         log.started(self.job, self.fence, self.number);
         self.write(world, log);

@@ -17,10 +17,10 @@ use super::handler::{Attempt, KINDS, SNOOZE};
 use crate::chaos::load::{API, PROFILE, id, new_job, now_ms};
 use crate::chaos::world::World;
 
-/// The worker's concurrency.
+/// The number of slots of each chaos test worker that uses the client library.
 const CONCURRENCY: u32 = 16;
 
-/// A worker that is occasionally killed and restarted.
+/// A chaos test worker that uses the client library, and is occasionally killed and restarted.
 pub(super) struct LibraryWorker {
     world: Arc<World>,
     number: usize,
@@ -157,7 +157,7 @@ async fn send_notes(context: &Context) -> Infallible {
     }
 }
 
-/// Converts an outcome to the value that a handler returns.
+/// Converts a planned attempt outcome to the value that a job handler returns to produce it.
 pub(super) fn result(how: How) -> Result<Bytes, JobError> {
     match how {
         How::Succeeded => Ok(Bytes::new()),

@@ -21,12 +21,12 @@ use crate::chaos::world::World;
 
 /// The session TTL: the period of silence after which the cluster closes a session.
 pub(crate) const TTL: Duration = Duration::from_secs(2);
-/// The start of the name of the only worker that is drained, so that the others keep up with the load.
+/// The name prefix of the only worker that the workload drains, so that the other workers keep up with the load.
 pub(crate) const DRAINED_WORKER: &str = "library-0-";
 /// How long to wait for a worker fault to take effect.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// All workers of a run.
+/// The workers of a chaos run into which faults can be injected.
 pub(crate) struct Workers {
     library: Vec<LibraryWorker>,
     faulty: Vec<FaultyWorker>,
@@ -48,7 +48,7 @@ impl Workers {
         }
     }
 
-    /// Returns a random faulty worker.
+    /// Returns a random one of the workers that can be instructed to crash, hang, or report twice or late.
     pub(crate) fn random_faulty_worker(&self, rng: &mut StdRng) -> &FaultyWorker {
         &self.faulty[rng.random_range(0..self.faulty.len())]
     }

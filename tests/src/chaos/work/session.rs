@@ -21,7 +21,7 @@ use crate::chaos::load::{API, id};
 /// The timeout for opening a session.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// An open session.
+/// A worker's open gRPC stream to a node, used without the client library.
 pub(super) struct Session {
     outgoing: mpsc::Sender<v1::WorkRequest>,
     incoming: Streaming<v1::WorkResponse>,
@@ -65,7 +65,8 @@ impl Session {
         self.outgoing.try_send(frame).is_ok()
     }
 
-    /// Returns the next work frame, or `None` if the stream is closed. This method is cancel-safe.
+    /// Returns the node's next message with jobs, acknowledgements or stop requests, or `None` if the stream is closed.
+    /// This method is cancel-safe.
     pub(super) async fn next(&mut self) -> Option<v1::NodeFrame> {
         loop {
             match self.incoming.message().await {
@@ -87,7 +88,8 @@ fn kind(kind: &str) -> v1::WorkerKind {
     }
 }
 
-/// Converts a leased job to an attempt.
+/// Converts a job that a node delivered to the attempt that the test handler runs. Returns `None` if the job id is
+/// invalid.
 pub(super) fn attempt(leased: &v1::LeasedJob) -> Option<Attempt> {
     let job: JobId = leased.id.parse().ok()?;
     let payload = leased.payload.as_ref().map_or(&[][..], |payload| &payload.data[..]);

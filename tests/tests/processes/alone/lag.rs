@@ -1,4 +1,4 @@
-//! Tests that a lagging leader rejects new jobs, and accepts them again when replication catches up.
+//! Tests that a leader rejects new jobs while replication lags, and accepts them again when it catches up.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
@@ -15,11 +15,12 @@ use tonic::{Code, Request, Status};
 use tonic_types::StatusExt;
 
 const LONG: Duration = Duration::from_mins(1);
-/// The smallest valid `lag_max`, in milliseconds.
+/// The smallest valid value of `lag_max`, the replication lag at which the leader rejects new jobs, in milliseconds.
 const LAG_MAX: u64 = 100;
 /// How long the followers are frozen: longer than `lag_max`, but shorter than the election timeout.
 const FREEZE_DURATION: Duration = Duration::from_millis(400);
-/// The interval between calls while the followers are frozen. A call does not wait for earlier calls to complete.
+/// The interval between enqueue calls while the followers are frozen. A call does not wait for earlier calls to
+/// complete.
 const CALL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Enqueues a job without retrying, and returns its id.
@@ -34,7 +35,8 @@ async fn enqueue(mut jobs: JobServiceClient<Channel>) -> Result<String, Status> 
     Ok(response.job.expect("an accepted job").id)
 }
 
-/// Asserts that a rejection has the documented code and details, and returns whether `lag_max` caused it.
+/// Asserts that an enqueue was rejected as overloaded, with the documented code and details. Returns whether the cause
+/// was replication lag beyond `lag_max`.
 fn is_lag_rejection(status: &Status) -> bool {
     assert_eq!(status.code(), Code::ResourceExhausted, "{status:?}");
     let details = status.get_error_details();

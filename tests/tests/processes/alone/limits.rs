@@ -1,4 +1,4 @@
-//! Tests that limits remain exact while leaders are killed and workers reconnect.
+//! Tests that rate and concurrency limits remain exact while leaders are killed and workers reconnect.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
@@ -84,8 +84,8 @@ async fn limit_commands_set_list_explain_and_delete() {
         .assert_failure(&["there is no limit"]);
 }
 
-/// Asserts that the starts, given as (time in ms, cost), exceed the rate limit in no time window. Returns the time from
-/// the first start to the last.
+/// Asserts that the job starts, given as (time in ms, cost in tokens), do not exceed the rate limit in any time window.
+/// Returns the time from the first start to the last.
 fn check_rate(what: &str, rate: RateLimit, mut starts: Vec<(u128, u128)>) -> Duration {
     starts.sort_unstable();
     for first in 0..starts.len() {
@@ -186,7 +186,7 @@ async fn rate_and_concurrency_limits_hold_across_leader_kills() {
     cluster.agree().await;
 }
 
-/// The activity of the eleven workers.
+/// The running attempts, job starts and rejected reports of all workers in the concurrency limit test.
 #[derive(Default)]
 struct WorkerActivity {
     /// The node id and fencing token of each running attempt.

@@ -23,20 +23,21 @@ const LONG: Duration = Duration::from_mins(1);
 /// The memory limit of each node process.
 const MEMORY_LIMIT: u64 = 512 << 20;
 const PAYLOAD: usize = 16 << 10;
-/// The number of jobs per call. Their payloads total 1 MiB.
+/// The number of jobs in each enqueue call that floods the cluster. Their payloads total 1 MiB.
 const JOBS_PER_CALL: usize = 64;
-/// The number of the greedy tenant's producers per node. They send the next call immediately, and ignore retry delays.
+/// The number of producers per node that flood the cluster with the jobs of the tenant `greedy`. They send the next
+/// call immediately, and ignore retry delays.
 const PRODUCERS_PER_NODE: usize = 8;
-/// The run time of each job on the greedy tenant's slow worker. With the concurrency below, the worker completes at
-/// most 200 jobs per second.
+/// The run time of each job on the slow worker of the flooding tenant. With `SLOW_CONCURRENCY` slots, the worker
+/// completes at most 200 jobs per second.
 const SLOW_RUN_TIME: Duration = Duration::from_millis(10);
 const SLOW_CONCURRENCY: u32 = 2;
-/// The flood stops once `MIN_REJECTED` of its jobs have been rejected, and each follower's worker has sent
-/// `MIN_REPORTS` reports since the first rejection.
+/// The overload test stops flooding the cluster once this many jobs have been rejected, and each follower's worker has
+/// sent `MIN_REPORTS` reports since the first rejection.
 const MIN_REJECTED: u64 = 50_000;
 const MIN_REPORTS: u64 = 50;
-/// The time within which other tenants must be served after the flood stops, and the greedy tenant after its backlog
-/// has drained.
+/// The time within which other tenants must be served after the flood of enqueues stops, and the flooding tenant after
+/// its backlog has drained.
 const RECOVERY: Duration = Duration::from_secs(5);
 
 fn client_of(cluster: &Cluster, tenant: &str) -> Client {
@@ -62,7 +63,7 @@ fn work(client: &Client, concurrency: u32, pause: Duration) -> BackgroundWorker 
     BackgroundWorker::run(worker.raw_handler("load", handler).build().unwrap())
 }
 
-/// The outcomes of the greedy tenant's enqueues, counted in jobs.
+/// The outcomes of the flooding tenant's enqueues, counted in jobs.
 #[derive(Default)]
 struct Counts {
     offered: AtomicU64,
@@ -182,8 +183,8 @@ impl Flood {
     }
 }
 
-/// Runs one job at a time until the flood stops. From the first rejection onwards, counts the reports in `reports` and
-/// measures their latency. Returns the highest latency.
+/// Runs one job at a time until the flood of enqueues stops. Once the cluster has started rejecting jobs, counts the
+/// worker's reports in `reports` and measures their latency. Returns the highest latency.
 async fn report(mut worker: RawWorker, counts: Arc<Counts>, reports: Arc<AtomicU64>) -> Duration {
     let mut slowest = Duration::ZERO;
     while !counts.stop.load(Ordering::Relaxed) {
@@ -335,11 +336,12 @@ async fn flood_is_rejected_and_cluster_recovers() {
     cluster.agree().await;
 }
 
-/// The number of concurrent calls. Each is close to the maximum size, and together they would exceed the memory limit.
+/// The number of concurrent enqueue calls in the test of large requests. Each is close to the maximum size, and
+/// together they would exceed the node's memory limit.
 const LARGE_CALLS: u64 = 40;
 const LARGE_PAYLOAD: usize = 1 << 20;
 const LARGE_JOBS: usize = 15;
-/// The number of calls per producer.
+/// The number of large enqueue calls that each producer makes.
 const ROUNDS: usize = 5;
 /// The HTTP/2 flow-control window of a stream: data that a client has sent but the node has not yet read. It does not
 /// count towards the memory limit.

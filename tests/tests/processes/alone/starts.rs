@@ -1,4 +1,5 @@
-//! Tests that jobs start at their scheduled time and in proportion to their weights.
+//! Tests that rate-limited jobs start at the predicted time, and that starts are divided according to tenant and queue
+//! weights.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
@@ -19,7 +20,8 @@ async fn enqueue(client: &Client, kind: &str, options: Enqueue) -> JobId {
     client.enqueue_raw(job, options).await.unwrap().id
 }
 
-/// The job starts at the time that `explain` predicts, apart from the latency of the tick that starts it.
+/// A rate-limited job starts at the time that `explain` predicts, apart from the latency of the leader's timer command
+/// that starts it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rate_limited_job_starts_at_predicted_time() {
     let cluster = Cluster::start().await;

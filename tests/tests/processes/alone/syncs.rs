@@ -1,5 +1,5 @@
-//! Fails each kind of sync once. The node must exit within a second, acknowledge nothing more, and restart with all
-//! acknowledged data.
+//! Fails the disk sync of each kind of file once. The node must exit within a second, acknowledge nothing more, and
+//! restart with all acknowledged data.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
@@ -14,10 +14,11 @@ use rand::RngCore;
 use tempfile::TempDir;
 
 const LONG: Duration = Duration::from_secs(40);
-/// Short intervals and a small log, so that flushes, purges and snapshots all cause syncs early in the test.
+/// Settings for `cluster.toml` with short intervals and a small log, so that flushes, purges and snapshots all cause
+/// disk syncs early in the test.
 const TABLES: &str = "\n[store]\nflush_interval = \"300ms\"\n[raft]\nlog_keep_bytes = \"1MiB\"\n[server.checkpoint]\npause_max = \"100ms\"\n";
 
-/// A single-node cluster that runs with the sync shim in `LD_PRELOAD`.
+/// A single-node cluster with a preloaded library that records the node's disk syncs and makes selected ones fail.
 struct Fixture {
     cluster: Cluster,
     log: PathBuf,
@@ -170,7 +171,8 @@ async fn every_kind_of_sync_fails_once_under_load() {
     }
 }
 
-/// Fails the n-th sync during startup, once for each n that `pick` selects.
+/// Restarts a node so that the n-th disk sync of its startup fails, once for each n that `pick` selects. Checks that
+/// the node exits each time and loses no job.
 async fn failing_starts(pick: impl Fn(usize) -> bool) {
     let mut fixture = Fixture::new();
     fixture.start("");
@@ -213,8 +215,8 @@ async fn every_startup_sync_fails_in_turn() {
     failing_starts(|_| true).await;
 }
 
-/// Covers the syncs of a refill from a snapshot and the log. A node with corrupt data is started repeatedly, and a
-/// different sync fails each time.
+/// Covers the disk syncs that a node performs while it repairs itself from a peer's snapshot and log. A node with
+/// corrupt data is started repeatedly, and a different sync fails each time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refill_resumes_after_any_failed_sync() {
     let dir = tempfile::Builder::new().prefix("muster-test-").tempdir().unwrap();

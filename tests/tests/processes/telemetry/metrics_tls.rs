@@ -26,7 +26,7 @@ async fn start(tls: &str) -> Cluster {
     cluster
 }
 
-/// Returns the HTTP status, or `000` if there was no response.
+/// Requests `path` from node 1's metrics port over TLS, and returns the HTTP status, or `000` if there was no response.
 async fn status(cluster: &Cluster, path: &str, arguments: &[&str]) -> String {
     let url = format!("https://127.0.0.1:{}{path}", cluster.ports(1).metrics);
     let mut curl = Command::new("curl");

@@ -15,7 +15,7 @@ use super::LONG;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Behavior {
-    /// Responds with this status. The body of an error repeats the request's path.
+    /// The test's HTTP server responds with this status code. The body of an error repeats the request's path.
     Respond(u16),
     /// Responds with exactly this text.
     Raw(&'static str),
@@ -62,7 +62,7 @@ impl Receiver {
         Self { url, state, task }
     }
 
-    /// Changes the behavior and clears the recorded requests.
+    /// Changes how the server responds to later requests, and clears the recorded requests.
     pub fn reset(&self, behavior: Behavior) {
         *self.state.lock().unwrap() = (behavior, Vec::new());
     }

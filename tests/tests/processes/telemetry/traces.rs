@@ -56,7 +56,8 @@ async fn spans(receiver: &Receiver, job: JobId) -> Vec<Value> {
     eventually("the job's spans arrive", LONG, arrived).await
 }
 
-/// Returns the names of the spans. The wait for a worker is omitted, because it can be too short to have a span.
+/// Returns the names of a job's trace spans. The span of the wait for a worker is omitted, because that wait can be too
+/// short to have one.
 fn names(spans: &[Value]) -> Vec<&str> {
     let names = spans.iter().map(|span| span["name"].as_str().unwrap());
     names.filter(|name| *name != "wait queued").collect()

@@ -11,7 +11,8 @@ use tokio::process::{Child, ChildStdout, Command};
 
 use super::*;
 
-/// Runs a shell script in which `$0` is the binary, and reads the server's first line.
+/// Starts `muster test-server` through a shell script in which `$0` is the `muster` binary. Returns the shell, its
+/// output, and the JSON line that the server prints when it is ready.
 async fn spawn(script: &str, temporary: &Path) -> (Child, BufReader<ChildStdout>, Value) {
     let mut shell = Command::new("sh");
     shell.args(["-c", script]).arg(binary()).env("TMPDIR", temporary);
@@ -38,7 +39,7 @@ async fn assert_exits(mut output: BufReader<ChildStdout>, temporary: &Path) {
     assert_eq!(std::fs::read_dir(temporary).unwrap().count(), 0);
 }
 
-/// Returns the status code and the body of the response.
+/// Sends an HTTP request with `curl`, and returns the status code and the body of the response.
 async fn request(method: &str, url: &str, media_type: &str, body: &str) -> (u16, String) {
     let mut curl = Command::new("curl");
     curl.args([

@@ -7,8 +7,8 @@ use muster_tests::Cluster;
 
 use super::enqueue;
 
-/// The jobs that start alongside the culprit take longer than it in every attempt, so they are running whenever it kills the
-/// worker. The other jobs are quick.
+/// A job script that kills its worker if the payload is `culprit`. The jobs that start alongside the culprit take
+/// longer than it in every attempt, so they are running whenever it kills the worker. The other jobs are quick.
 const SCRIPT: &str = r#"
 cd "$(dirname "$0")"
 if [ "$(cat)" = culprit ]; then

@@ -9,9 +9,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{LONG, wait_until_killed};
 
-/// Records the PIDs of the worker, the command and the command's child, and runs until the job's `.go` file exists. The
-/// payload is the script's SIGTERM handler. With the argument `fork`, the script runs in an inner shell, and the outer
-/// shell waits for it without handling SIGTERM.
+/// The shell script that the worker runs for each job. It records the PIDs of the worker, the command and the command's
+/// child, and runs until the job's `.go` file exists. The payload is the script's SIGTERM handler. With the argument
+/// `fork`, the script runs in an inner shell, and the outer shell waits for it without handling SIGTERM.
 const SCRIPT: &str = r#"
 cd "$1"
 if [ "$2" = fork ]; then WORKER=$PPID sh "$0" "$1"; exit; fi
@@ -22,13 +22,13 @@ mv "$MUSTER_JOB_ID.new" "$MUSTER_JOB_ID"
 until [ -e "$MUSTER_JOB_ID.go" ]; do sleep 0.05; done
 "#;
 
-/// A worker with one running command.
+/// A `muster worker run` process that is running the command for one job.
 struct Fixture {
     worker: Running,
     job: JobId,
     client: Client,
     go: PathBuf,
-    /// The PIDs of the worker, the command and the command's child.
+    /// The PIDs of the worker, the job's command and a child process of that command.
     pids: [u32; 3],
 }
 

@@ -1,9 +1,9 @@
-//! A valid history.
+//! A hand-written test history that satisfies every invariant. The checkers' tests modify it to introduce violations.
 
 use super::*;
 
-/// Returns a history in which A succeeds, B fails once and then succeeds, C is cancelled, and a fourth job is rejected.
-/// The enqueue of B is retried once.
+/// Returns a valid test history in which job `A` succeeds, `B` fails once and then succeeds, `C` is cancelled, and a
+/// fourth job is rejected. The enqueue of `B` is retried once.
 pub fn good() -> Vec<Record> {
     let ok = |job| enqueued(Some((job, false)));
     let first = |index, effects| {

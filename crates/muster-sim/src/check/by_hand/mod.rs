@@ -1,4 +1,5 @@
-//! Helpers for hand-written histories, and a valid history that every checker accepts.
+//! Helpers that build test histories by hand for the unit tests of the invariant checkers, and a valid history that
+//! every checker accepts.
 
 mod good;
 
@@ -13,13 +14,13 @@ pub const A: Id = Id(1);
 pub const B: Id = Id(2);
 pub const C: Id = Id(3);
 pub const REFUSED: Id = Id(4);
-/// The session of all grants.
+/// The worker session that receives every job in the hand-written histories.
 pub const SESSION: Id = Id(77);
 /// The wall-clock time at the start of the history, in milliseconds since the Unix epoch.
 pub const EPOCH: u64 = 1_700_000_000_000;
-/// The replicated time of the entries from index 9 onwards.
+/// The timestamp of the log entries from index 9 onwards in the hand-written history.
 pub const NOW: u64 = EPOCH + 40;
-/// The backoff delay after a failure, in milliseconds.
+/// The backoff delay of the jobs in the hand-written histories, in milliseconds.
 pub const WAIT: u64 = 10;
 
 type Change<'a> = &'a dyn Fn(&mut Vec<Record>);
@@ -37,7 +38,8 @@ fn header() -> Header {
     }
 }
 
-/// Asserts that the checker accepts the valid history, and finds a violation after each change in `bad`.
+/// Asserts that the checker accepts the valid hand-written history, and finds a violation when any one of the changes
+/// in `bad` is applied to it.
 pub fn assert_detects(check: fn(&Facts, &mut Findings), bad: &[Change<'_>]) {
     assert!(bad.len() >= 3, "three bad histories at least");
     let checker = ALL
@@ -58,7 +60,7 @@ pub fn assert_detects(check: fn(&Facts, &mut Findings), bad: &[Change<'_>]) {
     }
 }
 
-/// Asserts that the checker examines the changed history and finds no violation.
+/// Applies `change` to the valid hand-written history, and asserts that the checker examines it and finds no violation.
 pub fn accept(check: fn(&Facts, &mut Findings), change: Change<'_>) {
     let mut records = good();
     change(&mut records);
@@ -129,7 +131,7 @@ fn call(at: [Micros; 2], process: u32, call: u32, operation: Operation, outcome:
     ]
 }
 
-/// Returns a successful call that comes after all other calls in the history.
+/// Returns the records of a successful client call that comes after all other calls in the hand-written history.
 fn late(process: u32, number: u32, operation: Operation, answer: Answer, index: u64) -> [Record; 2] {
     call(
         [100_000, 101_000],
@@ -251,7 +253,7 @@ fn rule(level: LimitLevel, names: &str, rate: Option<RateLimit>, concurrency: u3
     }
 }
 
-/// Adds a call that sets a limit at the start of the history.
+/// Adds a client call that sets a rate or concurrency limit at the start of a test history.
 pub fn limit(history: &mut Vec<Record>, level: LimitLevel, names: &str, rate: Option<RateLimit>, concurrency: u32) {
     let set = Operation::SetLimit(rule(level, names, rate, concurrency));
     history.extend(call([0, 500], 70, 1, set, Outcome::Ok(Answer::Done), 0));
@@ -319,7 +321,8 @@ pub fn watched(at: Micros, job: Id, state: JobState, index: u64) -> Record {
     watched_by(4, at, job, state, index)
 }
 
-/// Returns a watch delivery. Client 4 watches all changes, and client 6 watches the latest state.
+/// Returns the record of a watch stream delivering a job's state to the client `process`. In the hand-written history,
+/// client 4 watches all changes, and client 6 watches the latest state.
 pub fn watched_by(process: u32, at: Micros, job: Id, state: JobState, index: u64) -> Record {
     Record::Watched(Watched {
         at,
@@ -366,7 +369,7 @@ pub fn applied(index: u64, effects: Vec<Effect>) -> Record {
     })
 }
 
-/// Returns an entry that is applied `wait` milliseconds after `NOW`.
+/// Returns the record of a log entry with `effects` that is applied `wait` milliseconds after `NOW`.
 pub fn later(index: u64, wait: u64, effects: Vec<Effect>) -> Record {
     Record::Applied(Applied {
         effects,
@@ -387,7 +390,7 @@ pub fn change_applied(history: &mut [Record], index: u64, change: impl Fn(&mut A
     }
 }
 
-/// Opens the session, whose worker matches the jobs that [`accepted`] creates.
+/// Returns the log effect that opens a worker session, whose worker matches the jobs that [`accepted`] creates.
 pub fn opened() -> Effect {
     Effect::SessionOpened {
         session: SESSION,
@@ -405,7 +408,7 @@ pub fn opened() -> Effect {
     }
 }
 
-/// The size of each job for the purposes of the quota.
+/// The number of bytes that each job in the hand-written histories counts towards its tenant's quota.
 pub const JOB_BYTES: u64 = 100;
 
 pub fn accepted(job: Id, due: u64) -> Effect {
@@ -488,7 +491,7 @@ pub fn limited(level: LimitLevel, names: &str, rate: Option<RateLimit>, concurre
     Effect::Limit(rule(level, names, rate, concurrency))
 }
 
-/// Returns the acceptance of a default job that `change` has modified.
+/// Returns the log effect that records the enqueue of a default test job, as modified by `change`.
 pub fn accepted_as(job: Id, change: impl FnOnce(&mut AcceptedJob)) -> Effect {
     let mut effect = accepted(job, 0);
     if let Effect::Accepted(job) = &mut effect {
@@ -497,7 +500,7 @@ pub fn accepted_as(job: Id, change: impl FnOnce(&mut AcceptedJob)) -> Effect {
     effect
 }
 
-/// Returns the acceptance of a job with a limit key.
+/// Returns the log effect that records the enqueue of a job with a limit key.
 pub fn with_key(job: Id, key: &str, cost: u32) -> Effect {
     accepted_as(job, |job| job.claims.limit_keys = vec![(key.into(), cost)])
 }
@@ -514,7 +517,8 @@ pub fn unique(job: Id, until: Until, on_conflict: OnConflict) -> Effect {
     })
 }
 
-/// Returns a successful call of the given kind, with `what` as its target.
+/// Returns the records of a successful client call of the given kind. `what` is the id of its target, such as a batch
+/// or an event.
 pub fn other(kind: OperationKind, what: &str) -> [Record; 2] {
     let what = what.into();
     late(9, 1, Operation::Other { kind, what }, Answer::Done, 0)
@@ -525,7 +529,8 @@ pub fn batch(id: Id, parent: Option<Id>, occasions: &[Occasion]) -> Effect {
     Effect::Batch(id, Box::new(BatchEffect::Opened { parent, occasions }))
 }
 
-/// Returns the publication of a `paid` event. `jobs` lists each matching rule with the job that it created.
+/// Returns the log effect that publishes a `paid` event. `jobs` lists each matching event rule with the job that it
+/// created.
 pub fn published(id: &str, jobs: &[(&str, Id)]) -> Effect {
     Effect::Published(Box::new(Published {
         tenant: "t".into(),
@@ -544,7 +549,7 @@ pub fn kind_paused(kind: &str, paused: bool) -> Effect {
     }
 }
 
-/// Returns a schedule tick that created `job`.
+/// Returns the log effect of a schedule that fires at `instant` and creates `job`.
 pub fn ticked(instant: u64, job: Id) -> Effect {
     Effect::Ticked {
         schedule: 1,
