@@ -1,4 +1,5 @@
-//! Passes the commit to `muster --version`. A build outside a Git checkout can set `MUSTER_COMMIT` instead.
+//! Embeds the Git commit hash in the output of `muster --version`. A build outside a Git checkout can set
+//! `MUSTER_COMMIT` instead.
 
 use std::process::Command;
 

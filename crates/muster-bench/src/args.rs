@@ -46,7 +46,8 @@ pub enum Scenario {
 }
 
 impl Scenario {
-    /// Returns whether the scenario needs a spawned cluster with special settings.
+    /// Returns whether this is the restart, snapshot or backup scenario, which need a cluster that the benchmark starts
+    /// with special settings.
     pub(crate) fn is_upkeep(self) -> bool {
         matches!(self, Self::Restart | Self::Snapshot | Self::Backup)
     }

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const LOG_LINES: usize = 20;
 
-/// The configuration of a cluster's nodes.
+/// The variants of node configuration with which the benchmark can start a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Setup {
     /// Default settings.
@@ -27,7 +27,8 @@ pub enum Setup {
     Secure,
 }
 
-/// A running cluster. Dropping it kills its node processes and removes their data.
+/// A temporary cluster of local processes, started for a benchmark. Dropping it kills its node processes and removes
+/// their data.
 pub struct Cluster {
     server: PathBuf,
     config: PathBuf,
@@ -36,7 +37,7 @@ pub struct Cluster {
     pub addresses: Vec<String>,
     /// The administrator's key, if the cluster requires authentication.
     key: Option<String>,
-    // Dropped after the nodes have been killed.
+    // The directory of the cluster's files. It is deleted on drop, after the nodes have been killed.
     dir: TempDir,
 }
 
@@ -201,7 +202,8 @@ impl Cluster {
         fs::read_to_string(self.log(node as u32 + 1)).unwrap_or_default()
     }
 
-    /// Writes a configuration for the same nodes with new data directories to restore into, and returns its path.
+    /// Writes a copy of the cluster's configuration with new data directories, into which a backup can be restored.
+    /// Returns its path.
     pub(crate) fn restored_config(&self, number: usize) -> Result<PathBuf> {
         let text = fs::read_to_string(&self.config).context("reading cluster.toml")?;
         let data = format!("{}/node-", self.path().display());

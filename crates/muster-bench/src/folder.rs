@@ -1,4 +1,4 @@
-//! Writes a report to a directory as text, JSON and plots.
+//! Writes a benchmark report to a directory as text, JSON and plots.
 
 use std::path::Path;
 

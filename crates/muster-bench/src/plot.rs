@@ -24,7 +24,7 @@ pub(crate) enum Scale {
     Nines,
 }
 
-/// A plot and the name of its file.
+/// A line plot of benchmark results, and the name of its SVG file.
 #[derive(Clone, Debug)]
 pub(crate) struct Plot {
     pub file: &'static str,
@@ -43,7 +43,7 @@ impl Scale {
         }
     }
 
-    /// Returns the positions of the two ends of the axis.
+    /// Returns the lowest and highest position of an axis that covers all `values`.
     fn range(self, values: impl Iterator<Item = f64> + Clone) -> (f64, f64) {
         let positions = values.map(|value| self.axis_position(value));
         let most = positions.clone().fold(f64::NEG_INFINITY, f64::max);

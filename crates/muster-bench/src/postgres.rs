@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, geteuid, kill_process};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-/// The user and group `nobody`. PostgreSQL does not run as root.
+/// The user and group id of `nobody`, which runs PostgreSQL if this process is root. PostgreSQL cannot run as root.
 const NOBODY: u32 = 65_534;
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 

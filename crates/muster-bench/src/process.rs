@@ -28,8 +28,9 @@ fn cpu_of(pid: &str) -> Option<f64> {
     ticks(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?).map(|ticks| ticks / TICKS_PER_SECOND)
 }
 
-/// Returns `utime + stime`. The process name is in parentheses and can itself contain spaces and parentheses, so fields
-/// are counted from the last closing parenthesis.
+/// Parses the text of `/proc/<pid>/stat`, and returns the process's CPU time in clock ticks (`utime + stime`). The
+/// process name is in parentheses and can itself contain spaces and parentheses, so fields are counted from the last
+/// closing parenthesis.
 fn ticks(stat: &str) -> Option<f64> {
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_whitespace().skip(11);

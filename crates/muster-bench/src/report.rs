@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::measure::Quantiles;
 use crate::plot::Plot;
 
-/// The results of one measurement.
+/// The throughput, latency and resource use of one benchmark measurement.
 #[derive(Clone, Debug, Serialize)]
 pub struct Figures {
     /// Scenario and its parameters, e.g. `enqueue, 64 callers`.
@@ -38,12 +38,12 @@ pub struct Figures {
     pub server_memory_mib: Option<f64>,
 }
 
-/// An operation that was measured several times.
+/// Repeated measurements of one quantity in a benchmark, such as the time to restart a node.
 #[derive(Clone, Debug, Serialize)]
 pub struct Operation {
-    /// A description of the operation.
+    /// A description of the measured quantity, used as its label in the report.
     pub name: String,
-    /// Unit of the values.
+    /// The unit of the measured values, such as `s` or `MiB`.
     pub unit: &'static str,
     /// The measured values, in the order in which they were taken.
     pub values: Vec<f64>,
@@ -79,10 +79,10 @@ impl Operation {
     }
 }
 
-/// All measurements, and the environment in which they were taken.
+/// The results of a benchmark run: all measurements, and the environment in which they were taken.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// The version of the node that responded to the status request.
+    /// The Muster version of the benchmarked cluster, as reported by the node that responded to the status request.
     pub version: String,
     /// The number of nodes in the cluster.
     pub nodes: usize,
@@ -98,11 +98,12 @@ pub struct Report {
     pub processors: usize,
     /// The machine's load average at the start and at the end, including the load of the benchmark and its servers.
     pub load_average: [f64; 2],
-    /// The number of jobs that were queued while the operations were measured.
+    /// The number of jobs that were queued during the restart, snapshot and backup scenarios. `None` if none of them
+    /// ran.
     pub queued_jobs: Option<u64>,
     /// The throughput and latency measurements.
     pub figures: Vec<Figures>,
-    /// The measurements of individual operations.
+    /// The measurements that are not throughput figures, such as failover time, restart time and search latency.
     pub operations: Vec<Operation>,
     #[serde(skip)]
     pub(crate) plots: Vec<Plot>,

@@ -1,4 +1,4 @@
-//! Runs the selected scenarios and produces the report.
+//! Runs the selected benchmark scenarios and produces the report.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -80,7 +80,8 @@ async fn measure_on_current_thread(args: &BenchArgs) -> Result<Report> {
     measured.map(|()| report)
 }
 
-/// Connects to the given cluster or spawns a new one, and creates an empty report.
+/// Connects to the cluster to be benchmarked, starting it first with `--spawn`, and creates a report without
+/// measurements.
 async fn set_up(args: &BenchArgs) -> Result<(Bench, Option<Cluster>, Report)> {
     let dir = args.dir.clone().unwrap_or_else(std::env::temp_dir);
     let disk_syncs_per_second = probe::syncs_per_second(&dir)?;

@@ -1,4 +1,4 @@
-//! Measures the cost of schedules: memory, the first evaluation, and a simultaneous tick of all of them.
+//! Measures the cost of many schedules: their memory, computing their first run times, and firing all of them at once.
 //!
 //! `cargo run --release -p muster-cron --example schedule_speed [NUMBER]`
 
@@ -17,7 +17,7 @@ use muster_core::{
     Priority, Quota, ScheduleCommand, ScheduleSpec, TenantChanges, Timestamp, Timing,
 };
 
-/// The number of schedules in one of the leader's commands, as in `muster-node`.
+/// The maximum number of due schedules that the leader advances in one command, as in `muster-node`.
 const SCHEDULES_PER_COMMAND: usize = 500;
 const BEGIN: Timestamp = 1_767_225_600_000;
 
@@ -83,8 +83,8 @@ impl Log {
         self.core.take_changes();
     }
 
-    /// Advances all due schedules, as the leader does. Returns the time spent computing ticks, the time spent in
-    /// `apply`, and the number of schedules.
+    /// Advances all due schedules, as the leader does. Returns the time spent computing their run times, the time spent
+    /// applying the commands, and the number of schedules.
     fn advance_due(&mut self) -> (Duration, Duration, usize) {
         let (mut found, mut applied, mut count) = (Duration::ZERO, Duration::ZERO, 0);
         loop {

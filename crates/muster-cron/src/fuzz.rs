@@ -6,13 +6,14 @@ use jiff::civil::date;
 
 use crate::pattern::{describe, parse};
 
-/// A target's name, and a function that must not panic on any input.
+/// A fuzz target: its name, and a function that must not panic on any input.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// The targets of this crate.
+/// The fuzz targets of this crate.
 pub const TARGETS: &[Target] = &[("cron-pattern", pattern)];
 
-/// Checks that a pattern that parses has a description, and that its next time is in the future.
+/// Fuzz target that checks that a valid cron pattern has a description in words, and that its next match is later than
+/// the time searched from.
 fn pattern(bytes: &[u8]) {
     let Ok(cron) = parse(&String::from_utf8_lossy(bytes)) else {
         return;

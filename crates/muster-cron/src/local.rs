@@ -32,7 +32,7 @@ pub(crate) fn first_instant(zone: &TimeZone, shown: DateTime) -> Option<Instant>
     }
 }
 
-/// Returns the local date at `at`.
+/// Returns the local date in `zone` at the time `at`, as days since 1970.
 pub(crate) fn day(zone: &TimeZone, at: Instant) -> Option<Day> {
     let midnight = zone.to_datetime(at).start_of_day();
     let seconds = Offset::UTC.to_timestamp(midnight).ok()?.as_second();
@@ -51,8 +51,8 @@ pub fn day_of(text: &str) -> Option<Day> {
     Day::try_from(midnight.as_second().div_euclid(86_400)).ok()
 }
 
-/// Validates a calendar as the cluster would, and returns its days as the cluster lists them: sorted and without
-/// duplicates.
+/// Validates a calendar (a named list of dates on which schedules do not run) as the cluster would, and returns its
+/// dates sorted and without duplicates.
 pub fn calendar_days(name: &str, days: &[String]) -> Result<Vec<String>, String> {
     if !is_name(name) {
         return Err("the name must have 1 to 128 characters from A-Z a-z 0-9 . _ -".to_owned());

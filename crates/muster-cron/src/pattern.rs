@@ -6,12 +6,13 @@
 use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
 
-/// One field of a pattern.
+/// Describes one field of a cron pattern, such as the minute or the month, and the values that it accepts.
 struct Field {
     name: &'static str,
     min: u32,
     max: u32,
-    /// Names of the values, starting at `min`.
+    /// The names that a cron pattern can use for this field's values, such as month names, starting at `min`. Empty for
+    /// numeric fields.
     names: &'static [&'static str],
     /// The accepted values, for error messages.
     allowed: &'static str,
@@ -71,7 +72,7 @@ const FIELDS: [Field; 6] = [
 const FORM: &str = "five fields, or six with seconds first, such as `0 2 * * MON-FRI`";
 const NO_YEAR: &str = "a pattern without a year; limit the schedule with --start and --end (starts_at and ends_at)";
 
-/// A human-readable description of a pattern.
+/// A human-readable description of a cron pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
     /// When the pattern fires, for example "At 09:00, on Monday".
@@ -80,7 +81,7 @@ pub struct Description {
     pub warnings: Vec<String>,
 }
 
-/// Describes a pattern, or returns `None` if it is invalid.
+/// Describes a cron pattern in words, with warnings about likely mistakes. Returns `None` if the pattern is invalid.
 pub fn describe(text: &str) -> Option<Description> {
     let cron = parse(text).ok()?;
     let mut warnings = Vec::new();
@@ -112,13 +113,13 @@ pub fn describe(text: &str) -> Option<Description> {
     Some(Description { text, warnings })
 }
 
-/// Returns true if the pattern is valid but release 0.2 cannot parse it. Such a pattern must not be stored while a node
-/// of that release could become the leader.
+/// Returns true if the cron pattern is valid but release 0.2 cannot parse it. Such a pattern must not be stored while a
+/// node of that release could become the leader.
 pub fn needs_third_release(text: &str) -> bool {
     strict(text).is_none() && parse(text).is_ok()
 }
 
-/// Parses a pattern. The error describes what is allowed instead.
+/// Parses a cron pattern. The error describes what is allowed instead.
 pub(crate) fn parse(text: &str) -> Result<Cron, String> {
     if let Some(cron) = strict(text) {
         return Ok(cron);
@@ -141,7 +142,7 @@ fn strict(text: &str) -> Option<Cron> {
     parser.build().parse(text).ok()
 }
 
-/// Splits a pattern into six fields, starting with the seconds.
+/// Splits a cron pattern into six fields, starting with the seconds.
 fn split(text: &str) -> Result<[&str; 6], String> {
     let fields: Vec<&str> = text.split_whitespace().collect();
     let first = fields
@@ -170,7 +171,8 @@ fn split(text: &str) -> Result<[&str; 6], String> {
 }
 
 impl Field {
-    /// Rewrites the field in the syntax that `croner` accepts. Items that are not understood are left unchanged.
+    /// Rewrites one field of a cron pattern in the syntax that the `croner` library accepts. List items that are not
+    /// understood are left unchanged.
     fn rewrite(&self, text: &str) -> String {
         let (both_days, list) = text.strip_prefix('+').map_or(("", text), |list| ("+", list));
         let items = list

@@ -1,15 +1,15 @@
-//! Builds the leader's proposal for a schedule that is due.
+//! Computes which scheduled times (ticks) of a due schedule run and which were missed, for the leader to propose.
 
 use muster_core::{Advance, CatchUp, DueSchedule, LATE, NEVER, Timestamp};
 
 use crate::times::Times;
 
-/// The maximum number of ticks within [`LATE`] at one tick per second, plus one more to detect whether earlier ticks
-/// exist.
+/// The maximum number of a schedule's ticks (scheduled times) that can be due but not yet late, that is, within
+/// [`LATE`] at one tick per second. One more is added to detect whether earlier ticks exist.
 const ON_TIME_TICKS_MAX: usize = (LATE / 1_000) as usize + 2;
 
-/// Determines which ticks of a schedule must run at the wall-clock time `now`, which were missed, and when the next
-/// tick is due.
+/// Determines which of a schedule's ticks (scheduled times) must run at the wall-clock time `now`, which were missed,
+/// and when the next one is due.
 pub fn advance(due: &DueSchedule, now: Timestamp) -> Advance {
     let row = &due.row;
     let mut found = Advance {

@@ -1,4 +1,5 @@
-//! Checks tick times against a minute-by-minute reference and a second evaluator (`cron`).
+//! Checks the computed run times of schedules against a minute-by-minute reference that uses a second cron library
+//! (`cron`).
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -67,7 +68,7 @@ fn at(text: &str) -> Timestamp {
     millis(at).expect("after 1970")
 }
 
-/// Returns the next `count` tick times after `from`, formatted in the schedule's time zone.
+/// Returns the next `count` times at which the schedule fires after `from`, formatted in the schedule's time zone.
 fn next(spec: &ScheduleSpec, from: &str, count: usize) -> Vec<String> {
     let (times, zone) = (
         Times::of(spec, vec![]).expect("valid"),
@@ -88,7 +89,7 @@ fn naive(shown: Shown) -> i64 {
     Offset::UTC.to_timestamp(shown).expect("in range").as_second()
 }
 
-/// Computes the expected tick times of a pattern around an offset transition, by brute force.
+/// Computes by brute force the times at which a cron pattern should fire around a change of the UTC offset.
 ///
 /// Each element of `minutes` holds a timestamp, its wall-clock time, and the highest wall-clock time up to that
 /// timestamp.
@@ -113,7 +114,8 @@ fn expected(pattern: &str, fixed: bool, minutes: &[(Timestamp, i64, i64)]) -> BT
         .collect()
 }
 
-/// Test patterns, each with a flag that is true if the pattern has a fixed hour.
+/// The cron patterns tested around daylight saving changes, each with a flag that is true if the pattern has a fixed
+/// hour.
 const PATTERNS: [(&str, bool); 9] = [
     ("30 2 * * *", true),
     ("*/10 2 * * *", true),
@@ -126,9 +128,9 @@ const PATTERNS: [(&str, bool); 9] = [
     ("10 * 1-31/2 * *", false),
 ];
 
-/// Checks the day before and after each of a zone's offset transitions over ten years, and returns the number of
-/// transitions. Many zones share transitions, so a transition that is already in `seen` is counted but not checked
-/// again.
+/// Checks the test patterns' run times on the day before and after each change of a time zone's UTC offset over ten
+/// years, and returns the number of changes. Many zones share changes, so a change that is already in `seen` is counted
+/// but not checked again.
 fn check(name: &str, seen: &mut BTreeSet<(Timestamp, [Offset; 2])>) -> usize {
     let zone: TimeZone = zone(name).expect(name);
     let (from, until) = (at("2016-01-01T00:00:00Z"), at("2026-01-01T00:00:00Z"));
@@ -272,8 +274,8 @@ fn due(spec: ScheduleSpec, done: Timestamp, next: Timestamp) -> DueSchedule {
     }
 }
 
-/// Advances an hourly schedule whose ticks up to midnight are already processed. Returns the range of missed ticks, the
-/// ticks to run and the next tick. All times are relative to midnight.
+/// Advances an hourly schedule whose scheduled times up to midnight are already processed. Returns the range of missed
+/// times, the times to run and the next time. All times are relative to midnight.
 fn planned(catch_up: CatchUp, now: Timestamp, next: Timestamp) -> (Option<(u64, u64)>, Vec<u64>, u64) {
     let midnight = at("2026-01-01T00:00:00Z");
     let mut spec = cron("0 * * * *", "UTC");

@@ -1,4 +1,4 @@
-//! Computes the tick times of one schedule.
+//! Computes the times at which one schedule fires (its ticks).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,7 +13,8 @@ use crate::local::{day, first_instant, instant, millis, next_day};
 use crate::pattern::parse;
 use crate::zone::zone;
 
-/// The initial search window of `latest`. Each further window is four times as long.
+/// How far back `latest` first searches for a schedule's most recent run times. Each further search goes four times as
+/// far back.
 const LOOK_BACK: Millis = 60_000;
 
 /// A schedule with its pattern parsed and its time zone resolved.
@@ -28,9 +29,11 @@ pub struct Times {
 
 #[derive(Debug)]
 enum Pattern {
-    /// Ticks once for each matching wall-clock time, even if an offset transition repeats or skips that time.
+    /// A cron pattern that fires once for each matching wall-clock time, even if a daylight saving change repeats or
+    /// skips that time.
     Fixed(Cron),
-    /// Ticks whenever the wall clock matches: twice for a repeated time and never for a skipped time.
+    /// A cron pattern that fires whenever the wall clock matches: twice for a time that a daylight saving change
+    /// repeats, and never for one that it skips.
     Elapsed(Cron),
     Every(Millis),
 }
@@ -54,7 +57,7 @@ impl Times {
         })
     }
 
-    /// Returns the first tick time after `after`.
+    /// Returns the first time after `after` at which the schedule fires, or `None` if there is none.
     pub fn after(&self, after: Timestamp) -> Option<Timestamp> {
         let mut after = after.max(self.starts_at.saturating_sub(1));
         loop {
@@ -69,7 +72,7 @@ impl Times {
         }
     }
 
-    /// Returns the last `max` tick times that are later than `after` and no later than `until`.
+    /// Returns the last `max` times at which the schedule fires that are later than `after` and no later than `until`.
     pub fn latest(&self, after: Timestamp, until: Timestamp, max: usize) -> VecDeque<Timestamp> {
         let mut window = LOOK_BACK;
         loop {
@@ -90,8 +93,8 @@ impl Times {
         }
     }
 
-    /// Returns `None` if the day that contains `at` is not excluded. Otherwise, the inner value is the start of the
-    /// next day, if there is one.
+    /// Returns `None` if the schedule's calendars do not exclude the day that contains `at`. Otherwise, the inner value
+    /// is the start of the next day, if there is one.
     #[allow(
         clippy::option_option,
         reason = "a day that is not left out, and one that nothing follows"
@@ -118,8 +121,8 @@ impl Times {
         }
     }
 
-    /// Returns the next tick of a `Fixed` pattern. Wall-clock times have the same order as their first occurrences, so
-    /// the first match after `after` is the next tick.
+    /// Returns the next run time of a cron pattern that fires once per matching wall-clock time (`Fixed`). Wall-clock
+    /// times have the same order as their first occurrences, so the first match after `after` is the result.
     fn fixed(&self, cron: &Cron, after: Instant) -> Option<Instant> {
         let mut wall_clock = self.zone.to_datetime(after);
         loop {
@@ -131,8 +134,8 @@ impl Times {
         }
     }
 
-    /// Returns the next tick of an `Elapsed` pattern. The UTC offset is constant between two transitions, so the search
-    /// covers one such interval at a time.
+    /// Returns the next run time of a cron pattern that fires whenever the wall clock matches (`Elapsed`). The UTC
+    /// offset is constant between two transitions, so the search covers one such interval at a time.
     fn elapsed(&self, cron: &Cron, after: Instant) -> Option<Instant> {
         let (mut from, mut inclusive) = (after, false);
         loop {
@@ -174,8 +177,8 @@ fn out_of_range(field: &str, value: &str, allowed: &str) -> OutOfRange {
     }
 }
 
-/// Rejects a jitter that exceeds the shortest interval between two ticks. The check ignores the time zone, calendars,
-/// start and end, so the result is the same all year.
+/// Rejects a schedule whose jitter exceeds the shortest interval between two of its run times. The check ignores the
+/// time zone, calendars, start and end, so the result is the same all year.
 ///
 /// # Errors
 /// Fails if the jitter is too large or the pattern is invalid.

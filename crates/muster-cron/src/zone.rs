@@ -1,4 +1,4 @@
-//! The built-in zone database.
+//! The built-in time zone database.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

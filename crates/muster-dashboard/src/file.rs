@@ -1,4 +1,4 @@
-//! Serves one embedded file.
+//! Serves one of the dashboard's static files, which are embedded in the binary.
 
 use std::io::Write as _;
 use std::sync::{Arc, OnceLock};

@@ -17,8 +17,9 @@ use axum::routing::get;
 
 use file::File;
 
-/// The paths of the pages. They all serve the same document, which renders the page that matches its path. Each path
-/// has one segment, so that relative URLs resolve identically on every page, even under a proxy's path prefix.
+/// The URL paths of the dashboard's pages. They all serve the same document, which renders the page that matches its
+/// path. Each path has one segment, so that relative URLs resolve identically on every page, even under a proxy's path
+/// prefix.
 const PAGES: &[&str] = &[
     "/",
     "/find",
@@ -49,7 +50,7 @@ const PAGES: &[&str] = &[
     "/audit",
 ];
 
-/// Returns a router that serves the pages and their assets.
+/// Returns an HTTP router that serves the dashboard's pages and their assets.
 pub fn router() -> Router {
     let page = File::new("text/html; charset=utf-8", include_bytes!("../built/index.html"));
     let script = File::new("text/javascript; charset=utf-8", include_bytes!("../built/app.js"));

@@ -1,4 +1,4 @@
-//! Tests the served files, and that they were built from the current sources.
+//! Tests the dashboard's static files, and that they were built from the current sources.
 
 use std::path::{Path, PathBuf};
 
@@ -54,7 +54,7 @@ async fn first_page_load_is_small_and_cacheable() {
     assert!(all < 75_000, "the first page takes {all} bytes");
 }
 
-/// Hashes the sources of the files in `built`, in the same way as `ui/build.mjs`.
+/// Hashes the dashboard's source files in the same way as `ui/build.mjs`, to detect outdated files in `built`.
 fn sources() -> String {
     let ui = Path::new(env!("CARGO_MANIFEST_DIR")).join("ui");
     let mut files = vec![ui.join("build.mjs"), ui.join("package-lock.json")];

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 const STARTUP_TIMEOUT: Duration = Duration::from_mins(2);
 const LOG_LINES: usize = 20;
 
-/// The running nodes. Dropping this value kills each node by its process id.
+/// The server processes of the demo's cluster. Dropping this value kills each node by its process id.
 pub struct Cluster {
     binary: PathBuf,
     config: PathBuf,
@@ -123,7 +123,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits for the first leader.
+    /// Waits until the cluster has elected a leader, and returns the leader's node id.
     pub async fn leader(&mut self, client: &Client) -> Result<u64> {
         let deadline = Instant::now() + STARTUP_TIMEOUT;
         loop {
@@ -150,8 +150,8 @@ impl Cluster {
     }
 }
 
-/// Rewrites the configuration to store the data under `dir`, and to use other ports if any configured port is in use.
-/// Also returns each node's API address.
+/// Rewrites the cluster's TOML configuration to store the data under `dir`, and to use other ports if any configured
+/// port is in use. Also returns each node's API address.
 fn adapt(text: &str, dir: &Path) -> Result<(String, BTreeMap<u64, String>)> {
     const PORTS: [&str; 3] = ["api", "peer", "metrics"];
     let mut config: toml::Table = text.parse()?;

@@ -1,4 +1,4 @@
-//! The text files to index, grouped by folder.
+//! Finds the text files that the demo indexes, and groups them by folder.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,19 +6,19 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-/// Files larger than this are skipped.
+/// The demo does not index files that are larger than this many bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// Maximum number of directory entries that the search visits.
+/// Maximum number of directory entries that the demo visits while it searches for text files.
 const ENTRIES_MAX: usize = 200_000;
-/// Maximum number of files in a group. A larger folder is merged in parts, so that the input of a merge job stays far
-/// below 1 MiB.
+/// Maximum number of files whose statistics one merge job combines. A larger folder is split into several groups, so
+/// that the input of a merge job stays far below 1 MiB.
 const GROUP_MAX: usize = 200;
 
-/// A folder, or one part of a large folder.
+/// The text files that the demo indexes in one workflow: those of a folder, or of one part of a large folder.
 #[derive(Debug)]
 pub struct Group {
     pub name: String,
-    /// The files, sorted by name.
+    /// The paths of the text files to index, sorted by name.
     pub files: Vec<PathBuf>,
 }
 

@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 /// A job that reads a text file and computes its statistics.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct IndexFile {
-    /// The path of the file.
+    /// The path of the text file to index.
     pub path: String,
 }
 
@@ -17,7 +17,7 @@ impl Job for IndexFile {
     type Output = FileIndex;
 }
 
-/// The statistics of one file.
+/// The word and line statistics and the hash of one text file, which are the output of an indexing job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileIndex {
     pub words: u64,
@@ -60,7 +60,7 @@ pub struct FolderIndex {
     pub words: u64,
     pub lines: u64,
     pub longest_line: u64,
-    /// The hash of the concatenated file hashes.
+    /// The SHA-256 hash of the concatenated hashes of the folder's files.
     pub sha256: String,
 }
 

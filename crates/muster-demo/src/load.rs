@@ -1,4 +1,5 @@
-//! Generates the load: a workflow for each group of files, and a steady stream of small pulse jobs.
+//! Generates the demo's load: an indexing workflow for each group of files, and a steady stream of small probe jobs
+//! (pulses).
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -24,21 +25,21 @@ const WAITS_AT_ONCE: usize = 128;
 const PULSE_EVERY: Duration = Duration::from_millis(10);
 const PULSES_AT_ONCE: usize = 1_000;
 
-/// State shared by the load generators.
+/// Generates the demo's load for one tenant: enqueues its jobs and waits for their results.
 #[derive(Clone)]
 pub struct Load {
     pub client: Client,
     pub record: Record,
     pub run_timeout: RunTimeout,
-    /// The number of files whose result has arrived.
+    /// The number of files whose indexing job has returned its result, across all tenants.
     pub results: Arc<AtomicU64>,
 }
 
-/// The file and folder statistics that the cluster returned.
+/// The file and folder statistics that one tenant's indexing and merge jobs returned.
 #[derive(Debug, Default)]
 pub struct Results {
     pub files: BTreeMap<PathBuf, FileIndex>,
-    /// For each merge job, its input files in order and its output.
+    /// For each job that merged a folder's statistics, the paths of its input files in order, and its output.
     pub folders: Vec<(Vec<PathBuf>, FolderIndex)>,
 }
 
@@ -72,8 +73,8 @@ impl Load {
         }
     }
 
-    /// Submits a group as a workflow: one job per file, and a merge job that receives their results. Returns the ids of
-    /// the file jobs and of the merge job.
+    /// Submits a group of files as a workflow: one indexing job per file, and a merge job that receives their results.
+    /// Returns the ids of the indexing jobs and of the merge job.
     async fn run_group(&self, group: &Group) -> Result<(Vec<JobId>, JobId)> {
         let mut workflow = Workflow::new("index");
         for (at, path) in group.files.iter().enumerate() {
@@ -101,7 +102,7 @@ impl Load {
         Ok((jobs, merge))
     }
 
-    /// Runs the index and merge jobs of all groups and collects their results.
+    /// Submits the indexing workflow of each group of files, and collects the results of all jobs.
     pub async fn index(&self, groups: Vec<Group>) -> Result<Results> {
         let accepted: Vec<_> = futures::stream::iter(groups)
             .map(|group| async move { anyhow::Ok((self.run_group(&group).await?, group.files)) })
@@ -126,11 +127,11 @@ impl Load {
         })
     }
 
-    /// Enqueues a pulse every 10 ms until `stop` is cancelled, then waits for all pulses. Returns the number of wrong
-    /// results.
+    /// Enqueues a small probe job (a pulse) every 10 ms until `stop` is cancelled, then waits for all of them. Returns
+    /// the number of wrong results.
     pub async fn pulses(&self, stop: CancellationToken) -> Result<u64> {
         let mut every = tokio::time::interval(PULSE_EVERY);
-        // Do not catch up after a stall: a burst of pulses would hide how the cluster recovers.
+        // Do not catch up after a stall: a burst of probe jobs would hide how the cluster recovers.
         every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let numbers = futures::stream::unfold((every, 0), |(mut every, number)| async move {
             every.tick().await;

@@ -1,11 +1,11 @@
-//! Computes statistics from the recorded events.
+//! Computes the demo's statistics from the recorded enqueue acknowledgements and job executions.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use crate::record::{Acknowledged, Events, Execution};
 
-/// Returns the longest gap between two consecutive acknowledgements, and the time at which it started.
+/// Returns the longest gap between two consecutive enqueue acknowledgements, and the time at which the gap started.
 pub fn longest_gap(acknowledged: &[Acknowledged]) -> (Duration, Duration) {
     let mut times: Vec<_> = acknowledged.iter().map(|acknowledged| acknowledged.at).collect();
     times.sort_unstable();
@@ -46,7 +46,7 @@ pub struct Shares {
 }
 
 impl Shares {
-    /// Returns the first tenant's share, in percent.
+    /// Returns the first tenant's share of the worker time that both tenants used, in percent.
     pub fn first_percent(&self) -> f64 {
         let both = (self.first + self.second).as_secs_f64();
         if both == 0.0 {
@@ -57,8 +57,8 @@ impl Shares {
     }
 }
 
-/// Measures the shares of worker time over the longest interval in which each tenant had at least `slots` waiting jobs
-/// throughout.
+/// Measures the worker time that two tenants used, over the longest interval in which each had at least `slots` waiting
+/// jobs throughout.
 pub fn shares(events: &Events, tenants: [&str; 2], slots: i64) -> Shares {
     let [first, second] = tenants;
     // Changes to each tenant's backlog: +1 at an acknowledgement, −1 at a job's first start.

@@ -1,4 +1,4 @@
-//! Records acknowledgements and executions, with the times at which this process observed them.
+//! Records the demo's enqueue acknowledgements and job executions, with the times at which this process observed them.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use muster_client::{Context, JobId};
 
 use crate::tenants::PULSES;
 
-/// The event recorder, shared by producers and workers.
+/// Records the demo's enqueue acknowledgements and job executions. Producers and workers share it.
 #[derive(Clone)]
 pub struct Record {
     /// The origin of all recorded times.
@@ -15,7 +15,7 @@ pub struct Record {
     events: Arc<Mutex<Events>>,
 }
 
-/// All recorded events.
+/// The enqueue acknowledgements, job executions and retries that the demo has recorded.
 #[derive(Clone, Debug, Default)]
 pub struct Events {
     pub acknowledged: Vec<Acknowledged>,
@@ -23,8 +23,8 @@ pub struct Events {
     /// The number of calls that the demo retried with the same id, because their outcome was unknown or no node
     /// responded.
     pub retries: u64,
-    /// The time of the last acknowledgement, execution start or execution end: first for pulses, then for all other
-    /// jobs.
+    /// The time of the last enqueue acknowledgement, or start or end of an execution: first for the periodic probe jobs
+    /// (pulses), then for all other jobs.
     last_progress: [Duration; 2],
 }
 
@@ -42,7 +42,7 @@ pub struct Acknowledged {
     pub at: Duration,
 }
 
-/// One run of a handler.
+/// One run of a job's handler, as recorded by the demo's workers.
 #[derive(Clone, Debug)]
 pub struct Execution {
     pub job: JobId,
@@ -79,7 +79,7 @@ impl Record {
         self.lock().retries += 1;
     }
 
-    /// Records the start of an execution and returns its number for [`Self::record_end`].
+    /// Records that a job's handler has started, and returns the index to pass to [`Self::record_end`].
     pub fn record_start(&self, context: &Context) -> usize {
         let from = self.now();
         let mut events = self.lock();
@@ -103,15 +103,15 @@ impl Record {
         }
     }
 
-    /// Returns the time since the last acknowledgement, execution start or execution end. Pulses count only if
-    /// `with_pulses` is set.
+    /// Returns the time since the last enqueue acknowledgement, or start or end of a job execution. The periodic probe
+    /// jobs (pulses) count only if `with_pulses` is set.
     pub fn time_since_progress(&self, with_pulses: bool) -> Duration {
         let [pulses, work] = self.lock().last_progress;
         let last = if with_pulses { pulses.max(work) } else { work };
         self.now().saturating_sub(last)
     }
 
-    /// Returns the time of the last acknowledgement.
+    /// Returns the time at which the cluster last acknowledged an enqueue.
     pub fn last_acknowledged(&self) -> Option<Duration> {
         self.lock()
             .acknowledged

@@ -1,8 +1,8 @@
-//! Formats the final table of results.
+//! Formats the demo's final table of results.
 
 use std::fmt;
 
-/// One line of the table.
+/// One line of the demo's results table: a measurement or the outcome of a check.
 #[derive(Debug)]
 struct Line {
     what: String,
@@ -13,7 +13,7 @@ struct Line {
     passed: Option<bool>,
 }
 
-/// The table of measurements and check results.
+/// The table of measurements and check results that the demo prints at the end.
 #[derive(Debug, Default)]
 pub struct Report {
     lines: Vec<Line>,

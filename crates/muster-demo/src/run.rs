@@ -24,11 +24,12 @@ use crate::{corpus, measure};
 
 /// The leader is killed when this percentage of the files has been indexed.
 const KILL_AT_PERCENT: u64 = 30;
-/// The time from killing the node to restarting it.
+/// The time from killing the leader to restarting its node.
 const DOWNTIME: Duration = Duration::from_secs(3);
-/// How long to wait for the restarted node to reduce its lag before giving up.
+/// How long the demo waits for the restarted node to reduce its replication lag before giving up.
 const CATCH_UP: Duration = Duration::from_secs(20);
-/// Maximum difference between a measured share and the share implied by the weights, in percentage points.
+/// Maximum difference between a tenant's measured share of worker time and the share implied by the tenants' weights,
+/// in percentage points.
 const SHARE_TOLERANCE: f64 = 10.0;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -182,8 +183,8 @@ async fn drive(
     Ok(table(args, &events, &facts))
 }
 
-/// Waits until part of the work is done, kills the leader with SIGKILL, waits for acknowledgements to resume, and
-/// restarts the node.
+/// Waits until `at_results` files are indexed, kills the leader with SIGKILL, waits until the cluster acknowledges
+/// enqueues again, and restarts the node.
 async fn kill_leader(
     cluster: &mut Cluster,
     client: &Client,
@@ -339,7 +340,7 @@ async fn wait_for_convergence(cluster: &mut Cluster, client: &Client) -> Result<
     }
 }
 
-/// The measurements at the end of the run.
+/// The measurements at the end of the demo, from which its results table is built.
 struct Facts {
     files: u64,
     merges: u64,
@@ -347,9 +348,9 @@ struct Facts {
     wrong_pulses: u64,
     verdict: Verdict,
     counted: Counted,
-    /// The applied index and state hash on which all nodes agree.
+    /// The applied log index and state hash on which all nodes agree, or `None` if they did not converge.
     nodes: Option<(u64, u64)>,
-    /// The rate-limited tenant's peak number of starts in one second.
+    /// The largest number of jobs of the rate-limited tenant that started within one second.
     limited: usize,
     took: Duration,
 }

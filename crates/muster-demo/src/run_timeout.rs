@@ -20,8 +20,8 @@ impl RunTimeout {
         Self { record, end }
     }
 
-    /// Returns the time left if there is no further progress. Pulses run continuously, so they count as progress only
-    /// for a caller that waits for a pulse and sets `with_pulses`.
+    /// Returns the time until the demo gives up if no job makes further progress. The periodic probe jobs (pulses)
+    /// never stop, so they count as progress only if `with_pulses` is set, by a caller that waits for one.
     pub fn time_left(&self, with_pulses: bool) -> Duration {
         let still = STALL_TIMEOUT.saturating_sub(self.record.time_since_progress(with_pulses));
         match self.end {

@@ -1,4 +1,4 @@
-//! The two tenants that share the cluster.
+//! Creates the two tenants that share the demo's cluster, and divides the files between them.
 
 use std::time::Duration;
 
@@ -11,19 +11,20 @@ use crate::corpus::Group;
 pub const LIBRARY: &str = "library";
 /// The tenant that gets one quarter of the worker time and has a rate limit.
 pub const DOCS: &str = "docs";
-/// The tenant that owns the pulses, which keeps them out of the other tenants' shares.
+/// The tenant that owns the periodic probe jobs (pulses), so that they do not affect the measured shares of the other
+/// tenants.
 pub const PULSES: &str = "default";
 
 pub const LIBRARY_WEIGHT: u32 = 300;
 pub const DOCS_WEIGHT: u32 = 100;
-/// The burst size of the rate limit on `docs`.
+/// The burst size of the rate limit on the `docs` tenant, in job starts.
 pub const BURST: u32 = 20;
 
-/// The library's portion of the files, in tenths. At weights of 3:1, the library finishes while `docs` still has half
-/// of its files left, so that the rate limit becomes visible afterwards.
+/// The portion of the files that the `library` tenant indexes, in tenths. At weights of 3:1, it finishes while the
+/// `docs` tenant still has half of its files left, so that the rate limit on `docs` becomes visible afterwards.
 const LIBRARY_TENTHS: usize = 6;
 
-/// Returns the library's expected share according to the weights, in percent.
+/// Returns the share of worker time that the `library` tenant should get according to the tenants' weights, in percent.
 pub fn library_percent() -> f64 {
     100.0 * f64::from(LIBRARY_WEIGHT) / f64::from(LIBRARY_WEIGHT + DOCS_WEIGHT)
 }
@@ -57,8 +58,8 @@ pub async fn create(client: &Client, limit: u32) -> Result<()> {
     Ok(())
 }
 
-/// Splits the groups between the tenants, giving each group to the tenant that is further below its portion of the
-/// files.
+/// Splits the groups of files between the `library` and `docs` tenants, giving each group to the tenant that is further
+/// below its portion of the files.
 pub fn split_groups(groups: Vec<Group>) -> (Vec<Group>, Vec<Group>) {
     let (mut library, mut docs) = (Vec::new(), Vec::new());
     let (mut of_library, mut of_docs) = (0, 0);

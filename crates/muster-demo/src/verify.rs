@@ -1,4 +1,5 @@
-//! Recomputes all results in a single thread without a cluster, and compares them with the cluster's results.
+//! Recomputes the demo's file and folder statistics in a single thread without a cluster, and compares them with the
+//! cluster's results.
 
 use std::path::{Path, PathBuf};
 
@@ -7,12 +8,12 @@ use anyhow::{Context, Result};
 use crate::jobs::{FileIndex, FolderIndex};
 use crate::load::Results;
 
-/// The result of the comparison.
+/// The numbers of files and folders for which the cluster's results differ from a local recomputation.
 #[derive(Debug, Default)]
 pub struct Verdict {
     pub wrong_files: u64,
     pub wrong_folders: u64,
-    /// The path of the first mismatch.
+    /// The path of the first file with a wrong result, or of the first file in a folder with a wrong result.
     pub example: Option<PathBuf>,
 }
 

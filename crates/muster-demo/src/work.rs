@@ -17,14 +17,14 @@ use crate::tenants::{DOCS, LIBRARY, PULSES};
 const SESSION_TTL: Duration = Duration::from_secs(3);
 const WORKERS: u32 = 3;
 
-/// Running workers.
+/// The demo's workers, which run as tasks in this process.
 pub struct Workers {
     stop: CancellationToken,
     running: Vec<JoinHandle<muster_client::Result<WorkerStats>>>,
 }
 
 impl Workers {
-    /// Starts three workers that share `slots`.
+    /// Starts three workers, and divides `slots` concurrent jobs among them.
     pub fn start(client: &Client, record: &Record, slots: u32, think: Duration) -> Result<Self> {
         let stop = CancellationToken::new();
         let mut running = Vec::new();
@@ -86,7 +86,8 @@ async fn index(job: IndexFile, think: Duration) -> Result<FileIndex, JobError> {
     Ok(index)
 }
 
-/// Merges the parents' results. Parents arrive in workflow order, which is the order of the file names.
+/// Combines the per-file statistics that a merge job's parent jobs returned. Parents arrive in workflow order, which is
+/// the order of the file names.
 fn merge(context: &muster_client::Context) -> Result<FolderIndex, JobError> {
     let files = context.parents().iter().map(ParentResult::output::<IndexFile>);
     Ok(FolderIndex::of(&files.collect::<Result<Vec<_>, _>>()?))

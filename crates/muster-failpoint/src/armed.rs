@@ -1,17 +1,18 @@
-//! Arms failpoints from the environment at startup, or from a file that is polled.
+//! Enables (arms) failpoints as specified by the environment at startup, or by a file that is polled.
 //!
-//! Before a point acts, it prints `failpoint NAME: ACTION` to standard error. The test harness counts these lines.
+//! Before a failpoint acts, it prints `failpoint NAME: ACTION` to standard error. The test harness counts these lines.
 
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The environment variable that names the failpoint file; see [`arm`].
+/// The environment variable that names the file listing the failpoints to enable; see [`arm`].
 const FILE: &str = "MUSTER_FAILPOINTS";
 /// The interval at which the failpoint file is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The duration of the `pause` action: longer than a heartbeat interval, but shorter than an election timeout.
+/// How long a failpoint with the `pause` action blocks its thread: longer than a Raft heartbeat interval, but shorter
+/// than an election timeout.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Arms failpoints as specified by the environment.
@@ -39,7 +40,7 @@ pub fn arm() {
     });
 }
 
-/// Updates the armed points to match the file. A missing file is treated as empty.
+/// Enables and disables failpoints to match the `NAME=ACTIONS` lines of `file`. A missing file is treated as empty.
 fn sync_with_file(file: &Path, known: &mut BTreeMap<String, String>) {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     let lines = text.lines().filter(|line| !line.trim().is_empty());
@@ -66,7 +67,7 @@ fn sync_with_file(file: &Path, known: &mut BTreeMap<String, String>) {
     *known = wanted;
 }
 
-/// Performs the action that the point is armed with. Returns true if the caller must return an error.
+/// Performs the action configured for the failpoint `name`, if any. Returns true if the caller must return an error.
 pub(crate) fn act(name: &'static str) -> bool {
     let Some(action) = armed_action(name) else { return false };
     print_line(&format!("{name}: {action}"));
@@ -79,13 +80,13 @@ pub(crate) fn act(name: &'static str) -> bool {
     false
 }
 
-/// Panics because a point that cannot return an error was armed with `error`.
+/// Panics because a failpoint that cannot return an error was configured with the `error` action.
 pub(crate) fn misused(name: &'static str) -> ! {
     panic!("failpoint {name}: no error can be returned here")
 }
 
-/// Evaluates the point and returns the argument of `return(…)`, if it is armed with that action. The `fail` crate
-/// performs its other actions inside this call.
+/// Evaluates a failpoint and returns the argument of `return(…)`, if it is configured with that action. The `fail`
+/// crate performs its other actions inside this call.
 fn armed_action(name: &str) -> Option<String> {
     fail::fail_point!(name, |argument: Option<String>| Some(argument.unwrap_or_default()));
     None

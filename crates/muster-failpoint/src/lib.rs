@@ -12,10 +12,10 @@ use std::fmt;
 #[cfg(feature = "failpoints")]
 pub use crate::armed::arm;
 
-/// The error returned by a point that is armed with `error`.
+/// The error that a failpoint returns when a test has configured it with the `error` action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Injected(
-    /// Name of the point.
+    /// The name of the failpoint that injected the error.
     pub &'static str,
 );
 
@@ -40,8 +40,8 @@ impl From<Injected> for std::io::Error {
     }
 }
 
-/// Declares a point that a test can arm. Names are unique and have the form `area.step.when`, as in
-/// `log.group.before_write`.
+/// Declares a failpoint: a place where a test can make the process crash, pause or return an error. Names are unique
+/// and have the form `area.step.when`, as in `log.group.before_write`.
 ///
 /// `failpoint!("name")` can abort or pause. `failpoint!("name", E::from)` can also return an error, which the second
 /// argument converts from an [`Injected`]. Like `?`, it returns from the enclosing function, closure or async block.
@@ -57,12 +57,12 @@ macro_rules! failpoint {
     };
 }
 
-/// Evaluates a point that cannot return an error; see [`failpoint!`].
+/// Does nothing. With the `failpoints` feature, evaluates a failpoint that cannot return an error; see [`failpoint!`].
 #[cfg(not(feature = "failpoints"))]
 #[inline]
 pub const fn pass(_name: &'static str) {}
 
-/// Evaluates a point that can return an error, and returns the error if the point is armed with `error`; see
+/// Returns `None`. With the `failpoints` feature, returns the error that a test injects at this failpoint; see
 /// [`failpoint!`].
 #[cfg(not(feature = "failpoints"))]
 #[inline]
@@ -70,7 +70,7 @@ pub const fn injected(_name: &'static str) -> Option<Injected> {
     None
 }
 
-/// Evaluates a point that cannot return an error; see [`failpoint!`].
+/// Evaluates a failpoint that can abort or pause, but cannot return an error; see [`failpoint!`].
 #[cfg(feature = "failpoints")]
 pub fn pass(name: &'static str) {
     if armed::act(name) {
@@ -78,8 +78,8 @@ pub fn pass(name: &'static str) {
     }
 }
 
-/// Evaluates a point that can return an error, and returns the error if the point is armed with `error`; see
-/// [`failpoint!`].
+/// Evaluates a failpoint that can return an error, and returns the error if a test has configured the `error` action;
+/// see [`failpoint!`].
 #[cfg(feature = "failpoints")]
 pub fn injected(name: &'static str) -> Option<Injected> {
     armed::act(name).then_some(Injected(name))

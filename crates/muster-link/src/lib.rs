@@ -21,9 +21,10 @@ use tonic::transport::server::Connected;
 /// An effectively infinite HTTP/2 keep-alive timeout, for connections on which [`Watched`] detects stalls instead.
 pub const NEVER: Duration = Duration::from_hours(24 * 365);
 
-/// With at least this many bytes written since the last progress, a stall may be caused by a slow link.
+/// If a connection stalls after at least this many bytes were written without a sign of progress, the link may be slow
+/// rather than dead.
 const SLOW_LINK_BYTES: usize = 64 << 10;
-/// The maximum stall timeout for a slow link.
+/// The longest time that a connection may go without progress, however slow its link has proved to be.
 const STALL_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 /// A connection that fails when it makes no progress for too long. The user must keep an idle connection active, for
@@ -32,14 +33,14 @@ const STALL_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 pub struct Watched<S> {
     stream: S,
     timeout: Duration,
-    /// The time of the last progress.
+    /// The last time at which bytes arrived, or at which a full send buffer accepted more data.
     last_progress: Instant,
-    /// The number of bytes written since the last progress.
+    /// The number of bytes written since the peer last showed any sign of progress.
     unanswered: usize,
     /// True if the last write found the socket's send buffer full.
     full: bool,
     timer: Pin<Box<Sleep>>,
-    /// The link to notify if the connection times out.
+    /// The destination's adaptive timeout state, which is updated if this connection times out.
     link: Option<Arc<Link>>,
 }
 
@@ -57,7 +58,7 @@ impl<S> Watched<S> {
         }
     }
 
-    /// Changes the stall timeout.
+    /// Changes how long the connection may go without progress before it fails.
     pub fn set_stall_timeout(&mut self, timeout: Duration) {
         self.timeout = timeout;
     }
@@ -155,7 +156,7 @@ impl<S: Connected> Connected for Watched<S> {
     }
 }
 
-/// The adaptive stall timeout for connections to one destination.
+/// The adaptive timeout after which connections to one destination fail if they make no progress.
 ///
 /// If a connection times out with a lot of data in flight and the first attempt to reconnect succeeds, the link is slow
 /// rather than dead, and the timeout doubles for the next connection. This lets large messages get through slow links.
@@ -175,7 +176,8 @@ struct LinkState {
 }
 
 impl Link {
-    /// Creates the state for a new destination. `least` is the stall timeout until the link proves to be slow.
+    /// Creates the timeout state for a new destination. `least` is how long a connection may go without progress until
+    /// the link proves to be slow.
     pub fn new(least: Duration) -> Self {
         Self {
             least,
@@ -203,7 +205,7 @@ impl Link {
         self.state.lock().tries += 1;
     }
 
-    /// Records that a connection was established, and returns its stall timeout.
+    /// Records that a connection was established, and returns how long it may go without progress.
     fn note_connected(&self) -> Duration {
         let mut state = self.state.lock();
         let (cut, tries) = (std::mem::take(&mut state.cut), std::mem::take(&mut state.tries));

@@ -1,7 +1,7 @@
 //! Browser login with the authorization code flow and PKCE (RFC 7636).
 //!
-//! The page holds all login state, so any node can handle any step. The page may contact only its node, so the node
-//! sends the code to the provider.
+//! The dashboard page holds all login state, so any node can handle any step. The page may contact only its node, so
+//! the node sends the code to the identity provider.
 
 use std::time::{Duration, SystemTime};
 
@@ -13,25 +13,26 @@ use crate::login::{redeem, revoke};
 use crate::provider::Provider;
 use crate::token::expiry;
 
-/// The parameters that a page sends to start a login.
+/// The parameters that the dashboard sends to start an OpenID Connect login.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Departure {
-    /// The URL to which the provider redirects the browser afterwards. The provider enforces which URLs are allowed.
+    /// The URL to which the identity provider redirects the browser after the login. The provider enforces which URLs
+    /// are allowed.
     redirect_uri: String,
-    /// The value by which the page recognises its own login.
+    /// The OAuth `state` parameter, by which the dashboard recognises the response to its own login.
     state: String,
     /// The PKCE challenge: the SHA-256 hash of the verifier that the page later sends with the code.
     challenge: String,
 }
 
-/// The grant that a page presents to get a token.
+/// The OAuth grant that the dashboard presents to get a token: an authorization code or a refresh token.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum LoginGrant {
     /// The authorization code from a completed login.
     Code {
-        /// The code that the provider issued.
+        /// The authorization code that the identity provider issued.
         code: String,
         /// The PKCE verifier from which the challenge was derived.
         verifier: String,
@@ -42,17 +43,17 @@ pub enum LoginGrant {
     RefreshToken(String),
 }
 
-/// The tokens that a page receives for a grant.
+/// The tokens that the dashboard receives from the identity provider for an authorization code or refresh token.
 pub struct Tokens {
-    /// The token for calls to the cluster.
+    /// The bearer token that authenticates calls to the cluster.
     pub token: String,
-    /// The token with which to get the next `token`.
+    /// The refresh token with which to get a new `token`, if the identity provider issued one.
     pub refresh_token: Option<String>,
     /// The token's remaining lifetime. It is a duration because the browser's clock may be wrong.
     pub valid_for: Duration,
 }
 
-/// Why a step of a login failed.
+/// Why a step of an OpenID Connect login failed.
 #[derive(Debug, thiserror::Error)]
 pub enum LoginError {
     /// The code or refresh token is no longer valid, so the user must log in again.
@@ -88,7 +89,8 @@ impl Provider {
         Ok(page)
     }
 
-    /// Exchanges a grant for tokens. The token is not validated here, but on each call that presents it.
+    /// Exchanges an authorization code or refresh token for tokens at the identity provider. The token is not validated
+    /// here, but on each call that presents it.
     pub async fn redeem(&self, client: &OAuthClient, grant: &LoginGrant) -> Result<Tokens, LoginError> {
         let (web, found) = self.discovery().await?;
         let mut form = client.form(&[]);

@@ -1,8 +1,8 @@
-//! Muster's registration as an OAuth client of a provider.
+//! Muster's registration as an OAuth client of an identity provider.
 
 use crate::discovery::Discovery;
 
-/// How Muster identifies itself to a provider during a login.
+/// How Muster identifies itself to an identity provider during a login.
 #[derive(Clone, Default)]
 pub struct OAuthClient {
     /// The client id.
@@ -15,7 +15,8 @@ pub struct OAuthClient {
 }
 
 impl OAuthClient {
-    /// Builds a form with these fields and the client's credentials (`client_secret_post`).
+    /// Builds the form body of a request to the identity provider, with these fields and the client's credentials
+    /// (`client_secret_post`).
     pub(crate) fn form<'a>(&'a self, fields: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
         let mut form = fields.to_vec();
         form.push(("client_id", &self.id));

@@ -1,13 +1,14 @@
-//! Reads a provider's metadata with OpenID Connect Discovery.
+//! Reads an identity provider's metadata with OpenID Connect Discovery.
 
 use serde::Deserialize;
 
 use crate::web::Web;
 
-/// The scopes to request if the provider offers them: identity claims, and `offline_access` for a refresh token.
+/// The OAuth scopes to request if the identity provider offers them: identity claims, and `offline_access` for a
+/// refresh token.
 const SCOPES: [&str; 4] = ["profile", "email", "groups", "offline_access"];
 
-/// A provider's metadata, which lists its endpoints.
+/// An identity provider's OpenID Connect Discovery metadata, which lists its endpoints.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Discovery {
     issuer: String,
@@ -15,7 +16,8 @@ pub(crate) struct Discovery {
     pub(crate) token_endpoint: Option<String>,
     /// The endpoint for browser logins.
     pub(crate) authorization_endpoint: Option<String>,
-    /// Present only if the provider supports the device authorization flow.
+    /// The endpoint that starts a login with the device authorization flow. Present only if the identity provider
+    /// supports that flow.
     pub(crate) device_authorization_endpoint: Option<String>,
     /// The endpoint for revoking tokens (RFC 7009).
     pub(crate) revocation_endpoint: Option<String>,
@@ -24,7 +26,8 @@ pub(crate) struct Discovery {
 }
 
 impl Discovery {
-    /// Returns the default scopes of a login, separated by spaces.
+    /// Returns the OAuth scopes that a login requests by default, separated by spaces: `openid`, and each useful scope
+    /// that the identity provider offers.
     pub(crate) fn scope(&self) -> String {
         let offered = SCOPES
             .iter()

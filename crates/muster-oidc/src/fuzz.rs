@@ -1,4 +1,5 @@
-//! Fuzz targets for tokens, which any caller can send, and for key sets, which a provider sends.
+//! Fuzz targets for JSON Web Tokens, which any caller can send, and for signing key sets, which an identity provider
+//! sends.
 
 #![allow(clippy::expect_used, reason = "the fuzzer detects panics")]
 
@@ -11,10 +12,10 @@ use crate::keys::{Key, KeySet};
 use crate::provider::Issuer;
 use crate::token::{Refusal, Token, expiry};
 
-/// A target's name, and a function that must not panic on any input.
+/// A fuzz target: its name, and a function that must not panic on any input.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// The targets of this crate.
+/// The fuzz targets of this crate.
 pub const TARGETS: &[Target] = &[("oidc-token", token), ("oidc-claims", claims), ("oidc-keys", key_set)];
 
 fn signer(seed: u8) -> Ed25519KeyPair {
@@ -38,14 +39,15 @@ fn check(text: &str, keys: &[Key]) -> Result<Token, Refusal> {
     Token::check(text, &Issuer { address, audiences }, keys)
 }
 
-/// No input is signed with key 2, so none may be accepted.
+/// Fuzz target that validates the input as a token against a key that has signed no input, so it must always be
+/// rejected.
 fn token(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     expiry(&text);
     assert!(check(&text, &keys(2)).is_err());
 }
 
-/// Signs the input, to reach the code behind the signature check.
+/// Fuzz target for a token's claims. Signs the input, to reach the code behind the signature check.
 fn claims(bytes: &[u8]) {
     if let Ok(token) = check(&sign(bytes), &keys(1)) {
         assert_eq!(token.texts("iss"), ["i"]);

@@ -1,4 +1,4 @@
-//! A provider's signing keys (RFC 7517) and their algorithms (RFC 7518).
+//! An identity provider's signing keys (RFC 7517) and their algorithms (RFC 7518).
 //!
 //! Only public-key algorithms are supported. With `none` or HMAC, anyone who can verify a token could also forge one.
 
@@ -12,10 +12,11 @@ use ring::signature::{
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Maximum number of keys read from a key set; the rest are ignored. Providers typically have two or three.
+/// Maximum number of keys read from an identity provider's key set; the rest are ignored. Providers typically have two
+/// or three.
 const KEYS_MAX: usize = 100;
 
-/// A JSON Web Key Set, as sent by a provider.
+/// A JSON Web Key Set, as sent by an identity provider.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 pub(crate) struct KeySet {
     keys: Vec<Value>,
@@ -35,10 +36,10 @@ struct Sent {
     y: Option<String>,
 }
 
-/// A public key that verifies a provider's signatures.
+/// A public key that verifies the signatures of an identity provider's tokens.
 pub(crate) struct Key {
     id: Option<String>,
-    /// The only algorithm allowed for this key, if the provider specifies one.
+    /// The only signature algorithm allowed for this key, if the identity provider specifies one.
     algorithm: Option<String>,
     public: Public,
 }
@@ -46,7 +47,7 @@ pub(crate) struct Key {
 enum Public {
     /// An RSA key, which can be used with several algorithms.
     Rsa(RsaPublicKeyComponents<Vec<u8>>),
-    /// An elliptic curve key, with the only algorithm for its curve.
+    /// An elliptic curve key, with the name of the only signature algorithm that its curve allows.
     Curve(&'static str, UnparsedPublicKey<Vec<u8>>),
 }
 
@@ -101,7 +102,8 @@ pub(crate) fn is_supported(algorithm: &str) -> bool {
     rsa(algorithm).is_some() || matches!(algorithm, "ES256" | "ES384" | "EdDSA")
 }
 
-/// Finds the key with a token's key id. A token without a key id matches only if there is exactly one key.
+/// Finds the signing key that has the key id (`kid`) from a token's header. A token without a key id matches only if
+/// there is exactly one key.
 pub(crate) fn find<'a>(keys: &'a [Key], id: Option<&str>) -> Option<&'a Key> {
     match (id, keys) {
         (Some(id), _) => keys.iter().find(|key| key.id.as_deref() == Some(id)),

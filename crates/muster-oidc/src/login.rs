@@ -17,14 +17,16 @@ use crate::discovery::{Discovery, discover};
 use crate::token::expiry;
 use crate::web::{Answer, Web};
 
-/// The polling interval in seconds, unless the provider specifies one.
+/// The interval in seconds at which a terminal login polls the identity provider, unless the provider specifies one.
 const POLL_INTERVAL_SECS: u64 = 5;
-/// The amount by which the polling interval grows when the provider responds with `slow_down`.
+/// The amount by which a terminal login's polling interval grows when the identity provider responds with `slow_down`
+/// or cannot be reached.
 const SLOW_DOWN_STEP: Duration = Duration::from_secs(5);
 /// A token that expires within this time is renewed before it is used.
 const RENEWAL_MARGIN: Duration = Duration::from_mins(1);
 
-/// A login that is waiting for the user to enter the code.
+/// A terminal login (device authorization flow) that is waiting for the user to enter a code on the identity provider's
+/// page.
 pub struct Login {
     web: Web,
     tokens: Url,
@@ -40,7 +42,7 @@ struct Code {
     device_code: String,
     user_code: String,
     verification_uri: Option<String>,
-    /// Google's name for `verification_uri`.
+    /// Google's name for `verification_uri`, the page on which the user enters the login code.
     verification_url: Option<String>,
     verification_uri_complete: Option<String>,
     expires_in: u64,
@@ -55,7 +57,7 @@ pub struct Session {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     client_secret: Option<String>,
     ca: Option<PathBuf>,
-    /// The token for calls to the cluster.
+    /// The bearer token that authenticates calls to the cluster.
     pub token: String,
     refresh_token: Option<String>,
     expires_at: SystemTime,
@@ -70,7 +72,7 @@ pub(crate) struct Given {
 }
 
 impl Given {
-    /// Returns the token for the cluster and the refresh token.
+    /// Returns the token to present to the cluster and the refresh token, from the identity provider's response.
     pub(crate) fn tokens(self) -> (String, Option<String>) {
         // Prefer the ID token, because some providers' access tokens are opaque to everyone but the provider.
         (self.id_token.unwrap_or(self.access_token), self.refresh_token)
@@ -78,7 +80,8 @@ impl Given {
 }
 
 impl Login {
-    /// Requests a user code from the provider.
+    /// Starts a terminal login by requesting a code from the identity provider, which the user then enters in a
+    /// browser.
     pub async fn begin(issuer: &str, client: &OAuthClient, ca: Option<&Path>) -> Result<Self, String> {
         let web = Web::new(issuer, ca).map_err(|error| format!("{issuer}: {error}"))?;
         let found = discover(&web, issuer).await?;
@@ -141,7 +144,7 @@ impl Login {
         })
     }
 
-    /// Returns the instructions to show to the user.
+    /// Returns the text that asks the user to open the identity provider's page and enter the login code.
     pub fn instruction(&self) -> String {
         let code = &self.code;
         let whole = code.verification_uri_complete.as_ref();
@@ -189,7 +192,7 @@ impl Login {
 }
 
 impl Session {
-    /// Returns whether the token is valid for longer than the renewal margin.
+    /// Returns whether the token remains valid for more than a minute, and so does not need to be renewed yet.
     pub fn is_fresh(&self) -> bool {
         self.expires_at > SystemTime::now() + RENEWAL_MARGIN
     }
@@ -199,8 +202,8 @@ impl Session {
         self.expires_at <= SystemTime::now()
     }
 
-    /// Replaces the token. Many providers accept each refresh token only once, so callers must not renew copies of one session
-    /// concurrently.
+    /// Gets a new token from the identity provider with the refresh token. Many providers accept each refresh token
+    /// only once, so callers must not renew copies of one session concurrently.
     pub async fn renew(&mut self) -> Result<(), LoginError> {
         let none = || LoginError::Refused("the identity provider issued no refresh token".to_owned());
         let known = self.refresh_token.clone().ok_or_else(none)?;
@@ -239,8 +242,8 @@ impl Session {
     }
 }
 
-/// Exchanges a code or a refresh token. Only `invalid_grant` means that the login is no longer valid (RFC 6749, section
-/// 5.2).
+/// Exchanges an authorization code or a refresh token for tokens at the identity provider. Only the error
+/// `invalid_grant` means that the login is no longer valid (RFC 6749, section 5.2).
 pub(crate) async fn redeem(web: &Web, found: &Discovery, form: &[(&str, &str)]) -> Result<Given, LoginError> {
     match web.post(&token_endpoint(web, found)?, form).await? {
         Answer::Given(given) => Ok(given),

@@ -16,15 +16,15 @@ use crate::keys::{Key, KeySet};
 use crate::token::{Refusal, Token};
 use crate::web::Web;
 
-/// The interval between two refreshes of the provider's keys.
+/// The interval at which an identity provider's signing keys are fetched again.
 const REFRESH_INTERVAL: Duration = Duration::from_mins(10);
-/// The delay after a failed refresh.
+/// The delay before another attempt to fetch an identity provider's signing keys after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
-/// Maximum number of refreshes per minute that unknown key ids can trigger, because anyone can forge a token with such
-/// an id.
+/// Maximum number of times per minute that tokens with an unknown key id can trigger a fetch of the identity provider's
+/// keys, because anyone can forge such a token.
 const REFRESHES_MAX: usize = 2;
 const MINUTE: Duration = Duration::from_mins(1);
-/// How long a call waits for such a refresh.
+/// How long a call whose token has an unknown key id waits for the identity provider's keys to be fetched again.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of verified tokens in the cache. Other tokens are verified on every call.
 const TOKENS_MAX: usize = 4_096;
@@ -38,23 +38,24 @@ pub struct Issuer {
     pub audiences: Vec<String>,
 }
 
-/// An identity provider and its cached keys. Cheap to clone; clones share their state.
+/// An OpenID Connect identity provider whose tokens are verified with its cached signing keys. Cheap to clone; clones
+/// share their state.
 #[derive(Clone)]
 pub struct Provider(Arc<Inner>);
 
 struct Inner {
     issuer: Issuer,
     web: Web,
-    /// The provider's metadata from the last refresh.
+    /// The identity provider's OpenID Connect metadata, from the last time that its keys were fetched.
     discovery: ArcSwapOption<Discovery>,
     cache: ArcSwap<KeyCache>,
     refreshes: Mutex<KeyRefreshes>,
     wanted: Notify,
-    /// Notified after each refresh.
+    /// Notified after each attempt to fetch the identity provider's signing keys.
     refreshed: watch::Sender<()>,
 }
 
-/// The provider's keys, and the tokens that were verified with them.
+/// An identity provider's signing keys, and the tokens that were verified with them.
 #[derive(Default)]
 struct KeyCache {
     sent: Option<KeySet>,
@@ -62,10 +63,11 @@ struct KeyCache {
     tokens: Mutex<HashMap<[u8; 32], Arc<Token>>>,
 }
 
-/// The state of key refreshes, including those triggered by unknown key ids.
+/// The state of fetching an identity provider's signing keys, including the rate limit on fetches that unknown key ids
+/// trigger.
 struct KeyRefreshes {
     last: Vec<Instant>,
-    /// True while a refresh is in flight. All waiting calls share it.
+    /// True while the identity provider's keys are being fetched. All waiting calls share that fetch.
     in_flight: bool,
     /// Whether the last attempt to fetch the keys succeeded.
     reachable: bool,

@@ -11,9 +11,9 @@ use serde_json::{Map, Value};
 use crate::keys::{Key, find, is_supported};
 use crate::provider::Issuer;
 
-/// The permitted clock skew between the provider and the node.
+/// The permitted clock skew between the identity provider and the node when a token's validity period is checked.
 const SKEW: Duration = Duration::from_mins(1);
-/// Maximum size of a token.
+/// Maximum size of a JSON Web Token.
 const BYTES_MAX: usize = 16 << 10;
 
 /// The claims of a verified token.
@@ -41,10 +41,10 @@ pub enum Refusal {
     /// The token was issued by a different provider.
     #[error("the token was issued by {0:?}, which this cluster does not trust")]
     OtherIssuer(String),
-    /// The token's key is unknown, possibly because it has not been fetched yet.
+    /// The token's signing key is unknown, possibly because it has not been fetched from the identity provider yet.
     #[error("the token is signed with an unknown key")]
     KeyUnknown,
-    /// The token's key is unknown, and the provider's current keys cannot be fetched.
+    /// The token's signing key is unknown, and the identity provider's current keys cannot be fetched.
     #[error("the token cannot be verified because the identity provider's keys cannot be fetched")]
     KeysUnavailable,
     /// The token may be valid, but uses a feature that Muster does not support.
@@ -136,8 +136,8 @@ impl Token {
         }
     }
 
-    /// Returns the holder's name for display: the e-mail address if the provider has verified it, otherwise the user
-    /// name or the subject.
+    /// Returns a display name for the token's user: the e-mail address if the identity provider has verified it,
+    /// otherwise the user name, the subject or the client id.
     pub fn holder(&self) -> Option<&str> {
         // Some providers send the flag as a string.
         let is_verified = self

@@ -1,4 +1,5 @@
-//! HTTP requests to a provider. They have time and size limits, and require TLS unless the provider is on this machine.
+//! HTTP requests to an identity provider. They have time and size limits, and require TLS unless the provider is on
+//! this machine.
 
 use std::fmt;
 use std::path::Path;
@@ -9,12 +10,12 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use url::{Host, Url, form_urlencoded};
 
-/// The timeout of one request.
+/// The timeout of one request to an identity provider.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum size of a response. The key sets of large providers take 20 KiB.
+/// Maximum size of an identity provider's response. The key sets of large providers take 20 KiB.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
-/// The response to a form: an OAuth error or the expected value.
+/// An identity provider's response to a POST request: an OAuth error or the expected value.
 #[derive(Deserialize)]
 #[serde(untagged)]
 pub(crate) enum Answer<T> {
@@ -36,7 +37,7 @@ impl fmt::Display for Refused {
     }
 }
 
-/// The HTTP client for one provider.
+/// The HTTP client for one identity provider.
 #[derive(Clone, Debug)]
 pub(crate) struct Web {
     client: Client,
@@ -79,7 +80,7 @@ impl Web {
         serde_json::from_slice(&body).map_err(|error| format!("{url} returned an invalid response: {error}"))
     }
 
-    /// Sends a form.
+    /// Posts a form to the identity provider, and parses the JSON response as an OAuth error or the expected value.
     pub(crate) async fn post<T: DeserializeOwned>(
         &self,
         url: &Url,

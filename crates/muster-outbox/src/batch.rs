@@ -1,4 +1,4 @@
-//! Batches of claimed rows, and the conversion of a row to a job.
+//! Batches of rows that the relay has read from the outbox table, and the conversion of a row to a job.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -11,13 +11,15 @@ use serde::de::DeserializeSeed;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-/// The error reason of a row that was unconfirmed for longer than the cluster retains job ids.
+/// The error reason of an outbox row that was sent but stayed unconfirmed for longer than the cluster retains job ids,
+/// so that sending it again could create a second job.
 pub(crate) const OUTCOME_UNKNOWN: &str = "OUTCOME_UNKNOWN";
-/// The error reason of a row whose text cannot be converted to UTF-8.
+/// The error reason of an outbox row whose text cannot be converted to UTF-8.
 pub(crate) const ENCODING_INVALID: &str = "ENCODING_INVALID";
-/// The error reason of a row whose `options` are not a job.
+/// The error reason of an outbox row whose `options` column is not valid JSON for a job's options.
 const OPTIONS_INVALID: &str = "OPTIONS_INVALID";
-/// How long a claim permits sending. A relay that was frozen must not send rows whose ids the cluster may have forgotten.
+/// How long after claiming a batch of outbox rows the relay may still send them. A relay that was frozen must not send
+/// rows whose job ids the cluster may have forgotten.
 const CLAIM_LIFETIME: Duration = Duration::from_mins(1);
 
 static JOB_SPEC: LazyLock<Option<MessageDescriptor>> = LazyLock::new(|| {
@@ -25,7 +27,7 @@ static JOB_SPEC: LazyLock<Option<MessageDescriptor>> = LazyLock::new(|| {
     pool.get_message_by_name("muster.v1.JobSpec")
 });
 
-/// The reason why a row was not turned into a job.
+/// The reason why an outbox row was not turned into a job.
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
     pub reason: String,
@@ -41,40 +43,42 @@ impl Failure {
     }
 }
 
-/// The result of relaying one row.
+/// The result of sending one outbox row to the cluster as a job.
 #[derive(Clone, Debug)]
 pub(crate) enum Outcome {
-    /// The job exists. The row is deleted.
+    /// The cluster has confirmed that the job exists, so the outbox row is deleted.
     Confirmed,
-    /// The row can never succeed unchanged. It is set aside.
+    /// The outbox row can never succeed unchanged. It is marked with the error and not sent again.
     Rejected(Failure),
     /// The cluster did not accept the job, but may do so later.
     Deferred(Failure),
-    /// The job may exist. The row is sent again.
+    /// The job may or may not have been enqueued, so the outbox row is sent again with the same job id.
     Unknown(Failure),
-    /// The row was not sent.
+    /// The outbox row was not sent, and remains pending.
     Skipped,
 }
 
 impl Outcome {
-    /// Returns true if later rows no longer have to wait for this one.
+    /// Returns true if the outbox row was confirmed or permanently rejected, so that later rows no longer have to wait
+    /// for it.
     pub(crate) fn is_final(&self) -> bool {
         matches!(self, Self::Confirmed | Self::Rejected(_))
     }
 }
 
-/// The text columns of claimed rows by `seq`, if they were read separately. They have the same positions as in `claim.sql`.
+/// The text columns of a batch's outbox rows, keyed by sequence number (`seq`), if they were read by a separate query.
+/// The columns have the same positions as in `claim.sql`.
 pub(crate) type Texts = HashMap<i64, Result<Row, Failure>>;
 
-/// A claimed row.
+/// An outbox row that the relay has claimed for sending, converted to a job or to the reason why it is invalid.
 pub(crate) struct Entry {
     pub seq: i64,
     pub tenant: String,
     pub job: Result<v1::JobSpec, Failure>,
 }
 
-/// The time just before a claim, on both clocks: the monotonic clock stops while the machine is suspended, and the wall clock can be
-/// set back.
+/// The time just before the relay claimed a batch of outbox rows, which limits how long it may send them. It uses both
+/// clocks, because the monotonic clock stops while the machine is suspended, and the wall clock can be set back.
 #[derive(Clone, Copy)]
 pub(crate) struct ClaimTime(Instant, SystemTime);
 
@@ -88,7 +92,8 @@ impl ClaimTime {
     }
 }
 
-/// The rows of one claim, grouped by tenant and in insertion order within each tenant.
+/// The outbox rows that the relay has claimed for sending in one query, grouped by tenant and in insertion order within
+/// each tenant.
 pub(crate) struct Batch {
     pub claim: i64,
     pub claimed_at: ClaimTime,
@@ -96,7 +101,7 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// Converts the result of `claim.sql`. Returns `None` if there are no rows.
+    /// Builds a batch from the outbox rows that the query in `claim.sql` returned. Returns `None` if there are no rows.
     pub(crate) fn decode(
         rows: &[Row],
         texts: Option<&Texts>,
@@ -127,14 +132,14 @@ impl Batch {
         }))
     }
 
-    /// Returns the entries, grouped by tenant.
+    /// Returns the batch's outbox rows, grouped by tenant.
     pub(crate) fn by_tenant(&self) -> impl Iterator<Item = &[Entry]> {
         self.entries.chunk_by(|a, b| a.tenant == b.tenant)
     }
 }
 
-/// Converts a row's text columns to a job. `parsed` caches the latest options, because consecutive rows often have the
-/// same options.
+/// Converts an outbox row's text columns to a job. `parsed` caches the latest options, because consecutive rows often
+/// have the same options.
 fn to_job<'a>(
     row: &'a Row,
     id: Uuid,
@@ -172,7 +177,7 @@ fn to_job<'a>(
     Ok(job)
 }
 
-/// Parses a job in the API's JSON form.
+/// Parses an outbox row's `options` column, which holds a job specification in the API's JSON form.
 fn parse_options(json: &str) -> Result<v1::JobSpec, String> {
     let descriptor = JOB_SPEC.clone().ok_or("this build has no descriptor for JobSpec")?;
     let mut track = serde_path_to_error::Track::new();

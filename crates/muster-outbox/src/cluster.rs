@@ -1,7 +1,7 @@
-//! The relay's connection to the cluster.
+//! The outbox relay's connection to the cluster.
 //!
-//! The client library provides discovery, TLS and credentials, but does not make the calls. It retries rejected jobs individually, which
-//! would reorder them, and it waits for rate limits, which would let one tenant stall the others.
+//! The client library provides discovery, TLS and credentials, but does not make the calls. It retries rejected jobs
+//! individually, which would reorder them, and it waits for rate limits, which would let one tenant stall the others.
 
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +18,7 @@ use crate::batch::{Failure, Outcome};
 
 const ENQUEUE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A connection to one node.
+/// The outbox relay's connection to one node of the cluster.
 pub(crate) struct Node {
     connection: Connection,
     health: Health,
@@ -37,7 +37,8 @@ impl Node {
         self.health.has_failed.load(Ordering::Relaxed)
     }
 
-    /// Makes one call, without retries. Returns an outcome for each job, or the error of the whole call.
+    /// Enqueues a tenant's jobs in one `EnqueueMany` call, without retries. Returns an outcome for each job, or the
+    /// error of the whole call.
     pub(crate) async fn enqueue(&self, tenant: &str, request: v1::EnqueueManyRequest) -> Result<Vec<Outcome>, Outcome> {
         let count = request.jobs.len();
         let Ok(tenant) = tenant.parse() else {
@@ -70,7 +71,8 @@ impl Node {
     }
 }
 
-/// Classifies the errors of a connection, and records whether one of them requires a new connection.
+/// Classifies the outbox relay's enqueue errors as permanent, temporary or of unknown outcome, and records whether one
+/// of them requires a new connection.
 #[derive(Default)]
 struct Health {
     has_failed: AtomicBool,

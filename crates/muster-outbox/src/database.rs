@@ -14,19 +14,19 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::settings::Server;
 use crate::{Database, Error, tls};
 
-/// The time limit for a statement.
+/// The time limit for one PostgreSQL statement.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time limit for closing a connection gracefully.
+/// The time limit for closing a PostgreSQL connection gracefully.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The interval between checks that the connected server is still the primary.
+/// The interval between checks that the connected PostgreSQL server is still the primary.
 const FAILOVER_CHECK: Duration = Duration::from_secs(5);
 
-/// A connection, which is closed when it is dropped.
+/// A connection to PostgreSQL, which is closed when it is dropped.
 pub struct Connection {
-    /// The underlying client.
+    /// The underlying PostgreSQL client.
     pub client: Client,
     pub(crate) server: Server,
-    /// Signalled when a notification arrives or the connection closes.
+    /// Signalled when a PostgreSQL notification arrives or the connection closes.
     pub(crate) wake: Arc<Notify>,
     driver: AbortOnDropHandle<()>,
 }
@@ -91,7 +91,7 @@ impl Database {
         Err(Error::Unavailable(message))
     }
 
-    /// Returns a copy of the server for each of its addresses.
+    /// Resolves a PostgreSQL server's host name, and returns a copy of the server for each of its IP addresses.
     async fn resolve(&self, server: &Server) -> Result<Vec<Server>, Error> {
         let (Host::Tcp(name), None) = (&server.host, server.ip) else {
             return Ok(vec![server.clone()]);

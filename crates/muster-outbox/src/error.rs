@@ -6,16 +6,16 @@ use std::time::Duration;
 use rustls::CertificateError;
 use tokio_postgres::error::SqlState;
 
-/// An error of the relay or of an outbox command. Its text never contains a password.
+/// An error of the PostgreSQL outbox relay or of an outbox command. Its text never contains a password.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A setting is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// A server cannot be used with these settings.
+    /// A PostgreSQL server cannot be used with these connection settings.
     #[error("{0}")]
     Rejected(String),
-    /// No server is available at the moment.
+    /// No PostgreSQL server is available at the moment.
     #[error("{0}")]
     Unavailable(String),
     /// PostgreSQL rejected a statement, or the connection failed.
@@ -72,7 +72,7 @@ fn describe(error: &tokio_postgres::Error) -> String {
     }
 }
 
-/// Returns the remedy for an error that a wrong setting causes.
+/// Returns advice for the user if a PostgreSQL error is caused by a wrong setting, certificate or missing table.
 fn remedy(error: &tokio_postgres::Error) -> Option<&'static str> {
     if error.code() == Some(&SqlState::UNDEFINED_TABLE) {
         return Some("create it with the output of `muster outbox schema`");

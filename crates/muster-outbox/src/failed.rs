@@ -1,4 +1,4 @@
-//! Lists, retries and discards the rows that were set aside.
+//! Lists, retries and discards the outbox rows that were set aside because of a permanent error.
 
 use std::time::SystemTime;
 
@@ -12,19 +12,20 @@ use crate::{Connection, Error, Table};
 const SELECTED: &str = "error_reason IS NOT NULL AND (cardinality($1::uuid[]) = 0 OR id = ANY ($1))
     AND ($2::text IS NULL OR tenant = $2) AND ($3::text IS NULL OR error_reason = $3)";
 
-/// Selects among the rows that were set aside. An empty field matches every row.
+/// A filter for the outbox rows that were set aside because of a permanent error. An empty field matches every row.
 #[derive(Debug, Default)]
 pub struct Selection {
-    /// The job ids of the rows.
+    /// Selects the failed outbox rows with these job ids. If empty, any id matches.
     pub ids: Vec<Uuid>,
-    /// The tenant of the rows.
+    /// Selects the failed outbox rows of this tenant. If `None`, any tenant matches.
     pub tenant: Option<String>,
-    /// The error reason of the rows.
+    /// Selects the failed outbox rows with this error reason. If `None`, any reason matches.
     pub reason: Option<String>,
 }
 
 impl Selection {
-    /// Returns the parameters of `SELECTED`. With explicit types, no prepared statement is needed, so any pooler can be used.
+    /// Returns the filter's values as parameters for the SQL condition `SELECTED`. With explicit types, no prepared
+    /// statement is needed, so any connection pooler can be used.
     fn parameters(&self) -> [(&(dyn ToSql + Sync), Type); 3] {
         [
             (&self.ids, Type::UUID_ARRAY),
@@ -34,16 +35,16 @@ impl Selection {
     }
 }
 
-/// A row that was set aside.
+/// An outbox row that the relay has set aside because of a permanent error.
 #[derive(Debug)]
 pub struct FailedRow {
-    /// The job id.
+    /// The id of the job that the outbox row describes.
     pub id: Uuid,
     /// The job's tenant.
     pub tenant: String,
     /// The job's kind.
     pub kind: String,
-    /// When the row was inserted.
+    /// When the row was inserted into the outbox table.
     pub created_at: SystemTime,
     /// The machine-readable error reason.
     pub reason: String,
@@ -52,7 +53,7 @@ pub struct FailedRow {
 }
 
 impl Connection {
-    /// Returns up to `limit` of the selected rows, oldest first.
+    /// Returns up to `limit` of the failed outbox rows that match `rows`, oldest first.
     pub async fn list(&self, table: &Table, rows: &Selection, limit: u32) -> Result<Vec<FailedRow>, Error> {
         let sql = table.sql(&format!(
             "SELECT id, tenant,
@@ -74,8 +75,8 @@ impl Connection {
         found.into_iter().map(convert).collect()
     }
 
-    /// Makes the selected rows pending again and returns their number. A row with an unknown outcome could become a second job, so it
-    /// must be selected by its id or reason.
+    /// Makes the failed outbox rows that match `rows` pending again, and returns their number. A row whose enqueue had
+    /// an unknown outcome could become a second job, so it must be selected by its id or reason.
     pub async fn retry(&self, table: &Table, rows: &Selection) -> Result<u64, Error> {
         let sql = format!(
             "UPDATE {{table}} SET error_reason = NULL, error = NULL,
@@ -85,7 +86,7 @@ impl Connection {
         self.change(&table.sql(&sql), rows).await
     }
 
-    /// Deletes the selected rows and returns their number.
+    /// Deletes the failed outbox rows that match `rows`, and returns their number.
     pub async fn discard(&self, table: &Table, rows: &Selection) -> Result<u64, Error> {
         let sql = format!("DELETE FROM {{table}} WHERE {SELECTED}");
         self.change(&table.sql(&sql), rows).await

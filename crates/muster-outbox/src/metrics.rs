@@ -1,4 +1,4 @@
-//! The relay's Prometheus metrics.
+//! The outbox relay's Prometheus metrics.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -67,7 +67,8 @@ pub(crate) fn set_active() {
     gauge!(ACTIVE).set(1);
 }
 
-/// Marks the relay as inactive and the table's gauges as unknown, because there is no database connection.
+/// Sets the metrics for an outbox relay that has no database connection: it is inactive, and its lag and number of
+/// failed rows are unknown.
 pub(crate) fn set_disconnected() {
     gauge!(ACTIVE).set(0);
     set_table(f64::NAN, f64::NAN);

@@ -1,4 +1,4 @@
-//! Backoff for tenants whose rows failed with a temporary error.
+//! Backoff for tenants whose outbox rows failed with a temporary error.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::metrics;
 
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// How long a pause is remembered after it ends.
+/// How long a tenant's backoff is remembered after it ends, so that another failure with the same reason doubles it.
 const MEMORY: Duration = Duration::from_mins(1);
 
 struct Pause {
@@ -19,12 +19,13 @@ struct Pause {
     reason: String,
 }
 
-/// The tenants whose rows are waiting for a retry.
+/// The backoff state of the tenants whose outbox rows are waiting for a retry after a temporary error.
 #[derive(Default)]
 pub(crate) struct Pauses(HashMap<String, Pause>);
 
 impl Pauses {
-    /// Updates a tenant's pause from the outcomes of its rows. The pause doubles while no row succeeds.
+    /// Starts or extends a tenant's backoff if any of its outbox rows failed with a temporary error. The backoff
+    /// doubles while no row is confirmed or permanently rejected.
     pub(crate) fn record(&mut self, tenant: &str, outcomes: &[Outcome]) {
         let failure = outcomes.iter().find_map(|outcome| match outcome {
             Outcome::Deferred(failure) | Outcome::Unknown(failure) => Some(failure),
@@ -48,7 +49,8 @@ impl Pauses {
         self.0.insert(tenant.to_owned(), pause);
     }
 
-    /// Pauses tenants whose outcomes could not be recorded, so that their locked rows are not sent in a tight loop.
+    /// Starts a backoff for tenants whose outbox rows could not be updated because another transaction has locked them,
+    /// so that the rows are not sent in a tight loop.
     pub(crate) fn record_locked(&mut self, tenants: &[String]) {
         for tenant in tenants {
             let failure = Failure::new("ROW_LOCKED", "an open transaction has locked a row of the outbox");
@@ -56,14 +58,14 @@ impl Pauses {
         }
     }
 
-    /// Returns the tenants that are paused at `now`.
+    /// Returns the tenants whose outbox rows must not be sent at `now`, because they are in a backoff.
     pub(crate) fn tenants(&mut self, now: Instant) -> Vec<String> {
         self.0.retain(|_, pause| pause.until + MEMORY > now);
         let paused = self.0.iter().filter(|(_, pause)| pause.until > now);
         paused.map(|(tenant, _)| tenant.clone()).collect()
     }
 
-    /// Returns the earliest end of a pause after `now`.
+    /// Returns the earliest time after `now` at which a tenant's backoff ends.
     pub(crate) fn next_end(&self, now: Instant) -> Option<Instant> {
         let ends = self.0.values().map(|pause| pause.until);
         ends.filter(|until| *until > now).min()

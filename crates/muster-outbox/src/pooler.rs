@@ -11,13 +11,14 @@ use tokio_postgres::config::TargetSessionAttrs;
 use crate::database::with_timeout;
 use crate::{Connection, Database, Error};
 
-/// The number of rounds of the check. One round detects an idle pool, but in a busy pool, other clients can make a
-/// round pass by chance.
+/// How many times the check for a session-sharing connection pooler is repeated. One round detects an idle pool, but in
+/// a busy pool, other clients can make a round pass by chance.
 const ROUNDS: usize = 10;
-/// The time after which the second connection is assumed to be queued in the pooler.
+/// The time after which the check for a connection pooler assumes that the query on its second connection is queued in
+/// the pooler.
 const QUEUED: Duration = Duration::from_secs(1);
 
-/// Fails unless `connection` has a server session to itself.
+/// Fails if `connection` goes through a pooler that shares its PostgreSQL session with other clients.
 pub(crate) async fn require_own_session(database: &Database, connection: &Connection) -> Result<(), Error> {
     let other = match database.connect_to(&connection.server, TargetSessionAttrs::Any).await {
         // PostgreSQL itself rejected the connection, so nothing offered it the first connection's idle session.
@@ -36,8 +37,9 @@ pub(crate) async fn require_own_session(database: &Database, connection: &Connec
     Ok(())
 }
 
-/// Returns whether the session is shared. A pool that reuses the most recent session gives both connections the same
-/// backend. A pool that rotates its sessions gives consecutive queries different backends.
+/// Returns whether a pooler shares the connection's PostgreSQL session with other clients. A pool that reuses the most
+/// recent session gives both connections the same backend. A pool that rotates its sessions gives consecutive queries
+/// different backends.
 async fn is_shared(connection: &Connection, other: &Connection) -> Result<bool, Error> {
     let own = backend(connection).await?;
     let has_moved = || async { Ok::<_, Error>(backend(connection).await? != own || backend(connection).await? != own) };

@@ -1,4 +1,4 @@
-//! The relay's main loop.
+//! The main loop of the relay that turns outbox rows into jobs.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -15,19 +15,21 @@ use crate::send::send;
 use crate::session::Session;
 use crate::{Database, Error, Table, metrics};
 
-/// The interval between attempts to connect or to become the active relay.
+/// The interval between the outbox relay's attempts to connect or to become the active relay.
 const RETRY: Duration = Duration::from_millis(500);
-/// The interval for finding rows that arrived without a notification.
+/// The interval at which the relay polls the outbox table, to find rows that arrived without a PostgreSQL notification.
 const POLL: Duration = Duration::from_secs(1);
-/// The time that the batch in flight gets to finish at shutdown.
+/// The time that the relay gets at shutdown to finish sending its current batch of outbox rows.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
-/// A batch of this size suggests a backlog, so the next batch is claimed while it is being sent.
+/// A batch with at least this many outbox rows suggests a backlog, so the relay claims the next batch while it sends
+/// this one.
 const PREFETCH_ROWS: usize = 500;
 /// The interval at which a persistent error is logged again.
 const REMINDER: Duration = Duration::from_mins(1);
 
-/// Relays rows until `shutdown` completes. It survives outages, and fails only if the database settings are wrong at startup.
-/// With a `retention`, confirmed rows are stored in a second table for that long.
+/// Turns the rows of the outbox table into jobs until `shutdown` completes. It survives outages, and fails only if the
+/// database settings are wrong at startup. With a `retention`, confirmed rows are stored in a second table for that
+/// long.
 pub async fn run_relay(
     database: Database,
     table: Table,
@@ -94,7 +96,8 @@ impl Relay {
         Ok(())
     }
 
-    /// Waits for the lock, and then relays rows until shutdown.
+    /// Waits for the advisory lock that makes this the only active relay, and then sends outbox rows to the cluster
+    /// until shutdown.
     async fn serve(&mut self, session: &Session) -> Result<(), Error> {
         if !session.try_activate().await? {
             tracing::info!("another relay is active; standing by");
@@ -120,7 +123,7 @@ impl Relay {
         Ok(())
     }
 
-    /// Relays rows until the node fails or the relay shuts down.
+    /// Sends outbox rows to one node until the connection to it fails or the relay shuts down.
     async fn relay_to(&mut self, session: &Session, node: &Node) -> Result<(), Error> {
         while !self.stop.is_cancelled() && !node.has_failed() {
             let now = Instant::now();
@@ -140,7 +143,8 @@ impl Relay {
         Ok(())
     }
 
-    /// Sends a batch and any backlog behind it. While one batch is being sent, the previous one is settled and the next is claimed.
+    /// Sends a batch of outbox rows and any backlog behind it. While one batch is being sent, the outcomes of the
+    /// previous one are written to the table and the next is claimed.
     async fn drain(&mut self, session: &Session, node: &Node, mut batch: Batch) -> Result<(), Error> {
         let mut previous: Option<(Batch, Vec<Outcome>)> = None;
         // The tenants with rows left over from the previous batch. Their rows in this batch and the next would overtake

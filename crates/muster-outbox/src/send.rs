@@ -1,4 +1,5 @@
-//! Divides one tenant's rows into calls that preserve the order of each key.
+//! Divides one tenant's outbox rows into enqueue calls that preserve the order of jobs with the same ordering, unique
+//! or idempotency key.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -9,16 +10,17 @@ use muster_proto::v1;
 use crate::batch::{ClaimTime, Entry, Failure, Outcome};
 use crate::cluster::Node;
 
-/// The size of a call for independent jobs. Several such calls are in flight at once.
+/// The number of jobs per enqueue call if their order does not matter. Several such calls are in flight at once.
 const CALL_JOBS: usize = 1_000;
-/// The API's limit for the jobs of one call.
+/// The API's limit on the total size of the jobs in one enqueue call, in bytes.
 const CALL_BYTES_MAX: usize = 16 << 20;
 /// A job above this size exceeds the payload limit, and a node may reject its request without reading it.
 const JOB_BYTES_MAX: usize = 17 << 20;
-/// The time after which a tenant that needs many calls leaves its remaining rows for a later batch, so that other tenants do not wait.
+/// How long the relay keeps making enqueue calls for one tenant's outbox rows before it leaves the rest for a later
+/// batch, so that other tenants do not wait.
 const TIME_SLICE: Duration = Duration::from_secs(1);
 
-/// Sends the rows of one tenant and returns an outcome for each.
+/// Enqueues the outbox rows of one tenant as jobs, and returns an outcome for each row.
 pub(crate) async fn send(node: &Node, claimed_at: ClaimTime, entries: &[Entry]) -> Vec<Outcome> {
     let Some(first) = entries.first() else {
         return Vec::new();
@@ -50,7 +52,8 @@ struct Sender<'a> {
 }
 
 impl Sender<'_> {
-    /// Sends the jobs in one call if possible, and otherwise in ever smaller parts. It stops at the first temporary error.
+    /// Enqueues the jobs in order: in one call if possible, and otherwise in ever smaller parts. It stops at the first
+    /// temporary error.
     async fn in_order(&self, jobs: &[&v1::JobSpec]) -> Vec<Outcome> {
         let mut outcomes = Vec::with_capacity(jobs.len());
         let mut parts = vec![jobs];
@@ -71,7 +74,8 @@ impl Sender<'_> {
         outcomes
     }
 
-    /// Returns `None` if the jobs must be split because they were rejected as a whole. That never applies to a single job.
+    /// Enqueues the jobs in one call and returns an outcome for each. Returns `None` if the jobs must be split because
+    /// they are too large or were rejected as a whole, which never applies to a single job.
     async fn call(&self, jobs: &[&v1::JobSpec]) -> Option<Vec<Outcome>> {
         let bytes: usize = jobs.iter().map(|job| muster_proto::encoded_len(*job)).sum();
         if jobs.len() > 1 && bytes > CALL_BYTES_MAX {
@@ -105,7 +109,8 @@ impl Sender<'_> {
     }
 }
 
-/// Returns true if the order of the jobs matters. With a unique or idempotency key, it decides which job is kept.
+/// Returns true if two jobs share an ordering, unique or idempotency key, so that their order matters. With a unique or
+/// idempotency key, the order decides which job is kept.
 fn has_repeated_key(jobs: &[&v1::JobSpec]) -> bool {
     let (mut ordering, mut unique, mut idempotent) = (HashSet::new(), HashSet::new(), HashSet::new());
     jobs.iter().any(|job| {

@@ -1,4 +1,4 @@
-//! The relay's database session and the statements that it runs.
+//! The outbox relay's PostgreSQL session and the statements that it runs.
 
 use std::collections::HashSet;
 use std::convert::Infallible;
@@ -15,20 +15,23 @@ use crate::{Database, Error, Table, metrics, pooler};
 
 const BATCH_ROWS_MAX: i64 = 5_000;
 const BATCH_BYTES_MAX: i64 = 8 << 20;
-/// The number of retained rows that one statement deletes.
+/// Maximum number of expired rows that one statement deletes from the table of already relayed outbox rows.
 const PURGE_ROWS_MAX: i64 = 10_000;
-/// The interval at which the session reports metrics and proves to PostgreSQL that the relay is alive.
+/// The interval at which the outbox relay queries its table, to update its metrics and to prove to PostgreSQL that it
+/// is alive.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
-/// The timeouts make PostgreSQL release the lock of a relay that is frozen or unreachable. A claim must be durable before its rows are
-/// sent. The table's size changes faster than its statistics, so the planner is restricted to index scans.
+/// The PostgreSQL settings of the outbox relay's session. The timeouts make PostgreSQL release the lock of a relay that
+/// is frozen or unreachable. Commits are synchronous, because the record of a batch (its claim) must be durable before
+/// its rows are sent. The table's size changes faster than its statistics, so the planner is restricted to index scans.
 const SETTINGS: &str = "
     SET idle_session_timeout = '10s'; SET tcp_user_timeout = '10s'; SET statement_timeout = '25s';
     SET synchronous_commit = on; SET default_transaction_isolation = 'read committed';
     SET enable_seqscan = off; SET enable_bitmapscan = off; SET jit = off;
     SET plan_cache_mode = force_custom_plan; SET work_mem = '32MB'";
 
-/// The first key is `must` in ASCII.
+/// Tries to take the advisory lock that makes a relay the only active one for an outbox table. The lock's first key is
+/// `must` in ASCII.
 const LOCK: &str = "SELECT pg_try_advisory_lock(1836413812, '{table}'::regclass::oid::integer)";
 
 const CLAIM: &str = concat!(include_str!("tenants.sql"), include_str!("claim.sql"));
@@ -36,14 +39,17 @@ const CLAIM: &str = concat!(include_str!("tenants.sql"), include_str!("claim.sql
 const READ_TEXT: &str =
     "SELECT seq, kind, queue, ordering_key, payload::text, options::text FROM {table} WHERE seq = ANY ($1)";
 
-/// Follows `settle.sql` if confirmed rows are retained.
+/// The SQL fragment that copies confirmed outbox rows to the table of relayed rows. It is appended to `settle.sql` if
+/// those rows are retained.
 const RETAIN: &str = ", retained AS (
     INSERT INTO {relayed} (kind, payload, queue, ordering_key, options, tenant, id, seq, sent_at)
     SELECT kind, payload, queue, ordering_key, options, tenant, id, seq, least(sent_at, (SELECT sent_at FROM claim))
     FROM {table} WHERE seq = ANY ($2) AND seq NOT IN (TABLE locked)
 )";
 
-/// Ends `settle.sql`. PostgreSQL runs this query before the modifications, so the timeout applies to their row locks.
+/// The final query of the statement that records a batch's outcomes (`settle.sql`). It returns the rows that were
+/// locked, and sets a lock timeout. PostgreSQL runs this query before the modifications, so the timeout applies to
+/// their row locks.
 const SETTLED: &str = "SELECT ARRAY(TABLE locked), set_config('lock_timeout', '100ms', true)";
 
 const PURGE: &str = "
@@ -52,7 +58,8 @@ const PURGE: &str = "
         ORDER BY relayed_at LIMIT $2 FOR UPDATE SKIP LOCKED
     )";
 
-/// PostgreSQL cannot subtract an infinite timestamp, which a row may contain.
+/// The query for the age of the oldest pending outbox row and the number of failed rows. It subtracts epoch seconds,
+/// because PostgreSQL cannot subtract an infinite timestamp, which a row may contain.
 const MEASURE: &str = concat!(
     include_str!("tenants.sql"),
     "SELECT greatest(extract(epoch FROM clock_timestamp()) - extract(epoch FROM min(created_at)), 0)::float8,
@@ -60,7 +67,7 @@ const MEASURE: &str = concat!(
     FROM tenants"
 );
 
-/// A connection with the relay's settings and prepared statements.
+/// A PostgreSQL connection with the outbox relay's settings and prepared statements.
 pub(crate) struct Session {
     connection: Connection,
     table: Table,
@@ -69,11 +76,13 @@ pub(crate) struct Session {
     settle: Statement,
     measure: Statement,
     retention: Option<Duration>,
-    /// True if claims may exist that belong to no batch in flight.
+    /// True if the database may hold records of earlier batches (claims) whose rows have yet to be marked as possibly
+    /// sent.
     needs_recovery: AtomicBool,
 }
 
-/// The parameters of `settle.sql`.
+/// The outcomes of a batch of outbox rows, by sequence number, as parameters for the statement that records them
+/// (`settle.sql`).
 #[derive(Default)]
 struct Settlement {
     claim: i64,
@@ -113,7 +122,8 @@ impl Session {
         &self.connection.server
     }
 
-    /// Tries to become the active relay, which this session then remains until it closes.
+    /// Tries to take the advisory lock that makes this the only active relay for the outbox table. The session holds
+    /// the lock until it closes.
     pub(crate) async fn try_activate(&self) -> Result<bool, Error> {
         let client = &self.connection.client;
         let row = with_timeout(client.query_one(&self.table.sql(LOCK), &[])).await?;
@@ -125,7 +135,7 @@ impl Session {
         Ok(is_locked)
     }
 
-    /// Marks the rows that earlier batches may have sent. No batch may be in flight.
+    /// Marks the outbox rows that earlier, unfinished batches may have sent to the cluster. No batch may be in flight.
     async fn recover(&self) -> Result<(), Error> {
         let sql = self.table.sql(include_str!("recover.sql"));
         let remaining = with_timeout(self.connection.client.execute(&sql, &[])).await?;
@@ -133,7 +143,8 @@ impl Session {
         Ok(())
     }
 
-    /// Keeps the session alive, updates the metrics and deletes expired retained rows until the session fails.
+    /// Keeps the session alive, updates the metrics and deletes relayed rows whose retention period has expired, until
+    /// the session fails.
     pub(crate) async fn keep_alive(&self) -> Result<Infallible, Error> {
         loop {
             let row = with_timeout(self.connection.client.query_one(&self.measure, &[])).await?;
@@ -144,19 +155,20 @@ impl Session {
         }
     }
 
-    /// Deletes up to `limit` retained rows that have expired, and returns their number.
+    /// Deletes up to `limit` already relayed rows whose retention period has expired, and returns their number.
     async fn purge(&self, limit: i64) -> Result<i64, Error> {
         let Some(retention) = self.retention else { return Ok(0) };
         let (sql, seconds) = (self.table.sql(PURGE), retention.as_secs_f64());
         Ok(with_timeout(self.connection.client.execute(&sql, &[&seconds, &limit])).await? as i64)
     }
 
-    /// Waits until a transaction may have inserted rows.
+    /// Waits for a notification that a transaction may have inserted outbox rows.
     pub(crate) async fn notified(&self) {
         self.connection.wake.notified().await;
     }
 
-    /// Claims the oldest rows of each tenant, except for `skipped_tenants` and the rows of the batch that is being sent.
+    /// Reads the oldest outbox rows of each tenant as the next batch, and durably records that they are being sent.
+    /// Skips `skipped_tenants` and the rows of the batch that is already being sent.
     pub(crate) async fn claim(
         &self,
         skipped_tenants: &[String],
@@ -184,7 +196,8 @@ impl Session {
         with_timeout(self.connection.client.query(&self.claim, &parameters)).await
     }
 
-    /// Reads the text columns of claimed rows. A row that has no UTF-8 equivalent fails the whole query, so it is found by bisection.
+    /// Reads the text columns of a batch's outbox rows. A row that has no UTF-8 equivalent fails the whole query, so it
+    /// is found by bisection.
     async fn read_texts(&self, claimed: &[Row]) -> Result<Texts, Error> {
         let client = &self.connection.client;
         let statement = with_timeout(client.prepare(&self.table.sql(READ_TEXT))).await?;
@@ -207,8 +220,9 @@ impl Session {
         Ok(texts)
     }
 
-    /// Records the outcomes of a batch and removes its claim. Rows without an outcome remain pending, as do rows that another
-    /// transaction has locked. Returns the tenants of the locked rows.
+    /// Writes the outcomes of a batch to the outbox table, and removes the record that the batch is being sent. Rows
+    /// without an outcome remain pending, as do rows that another transaction has locked. Returns the tenants of the
+    /// locked rows.
     pub(crate) async fn settle(&self, batch: &Batch, outcomes: &[Outcome]) -> Result<Vec<String>, Error> {
         let mut rows = Settlement {
             claim: batch.claim,
@@ -243,7 +257,8 @@ impl Session {
         Ok(tenants.map(|entries| entries[0].tenant.clone()).collect())
     }
 
-    /// Runs `settle.sql`, and returns the rows that it skipped because they are locked.
+    /// Writes a batch's outcomes to the outbox table (`settle.sql`), and returns the sequence numbers of the rows that
+    /// it skipped because they are locked.
     async fn record(&self, rows: &Settlement, skip_locked: bool) -> Result<HashSet<i64>, Error> {
         let parameters: [&(dyn ToSql + Sync); 7] = [
             &rows.claim,

@@ -1,4 +1,4 @@
-//! Parses a database URL.
+//! Parses a PostgreSQL connection URL.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -11,14 +11,15 @@ use tokio_postgres::config::{Host, SslMode};
 use crate::Error;
 use crate::verifier::Verification;
 
-/// The default time limit for connecting to one of several hosts.
+/// The default time limit for connecting to a PostgreSQL host if the URL lists several.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
-/// The default time limit for connecting to the only host.
+/// The default time limit for connecting to a PostgreSQL host if the URL lists only one.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The settings for connecting to a database. This type deliberately does not implement `Debug`.
+/// The settings for connecting to a PostgreSQL database. This type deliberately does not implement `Debug`.
 pub struct Database {
-    /// The settings that all servers share. It contains no host.
+    /// The connection settings that all hosts in the URL share, such as the user and the database name. It contains no
+    /// host.
     pub(crate) config: Config,
     pub(crate) servers: Vec<Server>,
     /// The time limit for connecting to one address, including TLS and authentication.
@@ -28,7 +29,7 @@ pub struct Database {
     pub(crate) identity: Option<(PathBuf, PathBuf)>,
 }
 
-/// One of the hosts in a URL.
+/// One of the hosts in a PostgreSQL connection URL.
 #[derive(Clone, PartialEq)]
 pub(crate) struct Server {
     pub host: Host,
@@ -37,7 +38,7 @@ pub(crate) struct Server {
     pub port: u16,
 }
 
-/// Selects the meaning of the URL's `sslmode`.
+/// Selects how the `sslmode` parameter of a PostgreSQL URL is interpreted.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum SslModes {
     /// Every mode except `disable` requires TLS, and verifies the server's certificate and host name.
@@ -92,7 +93,8 @@ impl Database {
     }
 }
 
-/// The parameters of a URL. tokio-postgres knows only some of libpq's.
+/// The query parameters of a PostgreSQL URL, sorted by who handles them, because tokio-postgres knows only some of
+/// libpq's.
 #[derive(Default)]
 struct Parameters {
     mode: Option<String>,
@@ -100,7 +102,7 @@ struct Parameters {
     certificate: Option<PathBuf>,
     key: Option<PathBuf>,
     fallback_name: Option<String>,
-    /// The parameters that locate the servers, still percent-encoded.
+    /// The `host`, `hostaddr` and `port` parameters, still percent-encoded.
     servers: Vec<String>,
     /// The remaining parameters for tokio-postgres, still percent-encoded.
     other: Vec<String>,
@@ -221,7 +223,8 @@ fn parse_config(base: &str, query: &str) -> Result<Config, Error> {
     format!("postgres://{base}?{query}").parse().map_err(|_| invalid_url())
 }
 
-/// Neither the URL nor the parser's error is shown, because they can contain parts of the password.
+/// Returns the error for an invalid database URL. Neither the URL nor the parser's error is shown, because they can
+/// contain parts of the password.
 fn invalid_url() -> Error {
     let expected = "postgres://USER:PASSWORD@HOST:PORT/DATABASE, with special characters percent-encoded";
     Error::Invalid(format!("the database URL is invalid; expected {expected}"))

@@ -4,7 +4,8 @@ use std::str::FromStr;
 
 use crate::Error;
 
-/// Leaves room for suffixes within PostgreSQL's limit of 63 bytes.
+/// Maximum length of an outbox table's name. It leaves space for the suffixes of related objects within PostgreSQL's
+/// limit of 63 bytes.
 const NAME_BYTES_MAX: usize = 50;
 
 /// The name of an outbox table, optionally qualified by a schema.
@@ -53,7 +54,8 @@ impl Table {
         Ok(self.sql(include_str!("schema.sql")).replace("{tenant}", tenant))
     }
 
-    /// Replaces the placeholders for this outbox's objects in a statement.
+    /// Replaces placeholders such as `{table}` in an SQL template with the quoted names of this outbox's database
+    /// objects.
     pub(crate) fn sql(&self, template: &str) -> String {
         let qualified = |suffix: &str| match &self.schema {
             Some(schema) => format!("\"{schema}\".\"{}{suffix}\"", self.name),

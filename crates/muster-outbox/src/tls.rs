@@ -13,7 +13,7 @@ use tokio_postgres::config::SslMode;
 use crate::Database;
 use crate::verifier::Verifier;
 
-/// Builds the configuration that a database URL describes.
+/// Builds the TLS client configuration that a PostgreSQL URL describes.
 pub(crate) fn database_config(database: &Database) -> Result<ClientConfig, String> {
     let (roots, private_roots) = match &database.root_certificate {
         _ if database.config.get_ssl_mode() == SslMode::Disable => (Vec::new(), Vec::new()),

@@ -15,14 +15,14 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, Sign
 use webpki::RawPublicKeyEntity;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Version};
 
-/// The properties of a server's certificate that are verified.
+/// How thoroughly a PostgreSQL server's TLS certificate is verified.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Verification {
     /// Any certificate is accepted.
     None,
     /// The certificate must be valid and have a trusted issuer.
     Issuer,
-    /// The certificate must also name the host.
+    /// The certificate must be valid, have a trusted issuer and name the host.
     Full,
 }
 
@@ -30,7 +30,8 @@ pub(crate) enum Verification {
 pub(crate) struct Verifier {
     pub verification: Verification,
     pub roots: RootCertStore,
-    /// The certificates in `sslrootcert`. The list is empty if the system's and the public CAs are trusted instead.
+    /// The certificates in the file that the database URL's `sslrootcert` names. The list is empty if the system's and
+    /// the public CAs are trusted instead.
     pub private_roots: Vec<CertificateDer<'static>>,
     pub algorithms: WebPkiSupportedAlgorithms,
 }
@@ -176,7 +177,8 @@ fn constrains_names(issuer: &X509Certificate) -> bool {
     !matches!(issuer.name_constraints(), Ok(None))
 }
 
-/// Applies libpq's rule: the common name counts unless the certificate has an alternative name of the host's type.
+/// Returns whether a certificate's common name matches the host under libpq's rule: the common name counts unless the
+/// certificate has an alternative name of the host's type.
 fn common_name_matches(certificate: &X509Certificate, host: &ServerName) -> bool {
     let is_ip = matches!(host, ServerName::IpAddress(_));
     let has_same_type = |name: &GeneralName| match name {

@@ -22,7 +22,8 @@ pub fn escape_line(text: &str) -> Cow<'_, str> {
     replace(text, |_| false)
 }
 
-/// `is_allowed` receives the text from an unsafe character onwards.
+/// Escapes the characters that are unsafe on a terminal, except where `is_allowed` returns true. `is_allowed` receives
+/// the text from an unsafe character onwards.
 fn replace(text: &str, is_allowed: impl Fn(&str) -> bool) -> Cow<'_, str> {
     let mut escaped = String::new();
     let mut copied = 0;

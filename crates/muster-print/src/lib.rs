@@ -18,7 +18,7 @@ pub use escape::{escape, escape_line, is_unsafe};
 static READER_GONE: AtomicBool = AtomicBool::new(false);
 static LOST: AtomicBool = AtomicBool::new(false);
 
-/// Writes an escaped line to standard output.
+/// Writes a line to standard output, with characters that could control a terminal escaped.
 pub fn line(text: impl Display) {
     write(escape(&format!("{text}\n")).as_bytes());
 }
@@ -45,7 +45,8 @@ fn write(bytes: &[u8]) {
     handle_write_result(written);
 }
 
-/// Writes an escaped line to standard error. A failure is ignored, because there is nowhere to report it.
+/// Writes a line to standard error, with characters that could control a terminal escaped. A failure is ignored,
+/// because there is nowhere to report it.
 pub fn remark(text: impl Display) {
     let _ = std::io::stderr().write_all(escape(&format!("{text}\n")).as_bytes());
 }

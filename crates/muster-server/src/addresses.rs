@@ -12,8 +12,8 @@ use crate::{NodeConfig, ServerConfig};
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval between warnings about a name that does not resolve.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
-/// The maximum number of warnings. They stop eventually, because the file may still list a node that has left the
-/// cluster.
+/// The maximum number of warnings about node names that do not resolve. They stop eventually, because the configuration
+/// file may still list a node that has left the cluster.
 const WARNINGS_MAX: u32 = 10;
 
 /// An address that a node binds, and the configuration key that determines it.
@@ -24,8 +24,9 @@ pub(crate) struct Binding {
 }
 
 impl Binding {
-    /// A node that is advertised by name binds all interfaces, because the name may not resolve yet and its IP address may
-    /// change.
+    /// Selects the address to bind: `listen` if it is set, and otherwise one derived from the advertised address. A
+    /// node that is advertised by name binds all interfaces, because the name may not resolve yet and its IP address
+    /// may change.
     fn new([key, listen_key]: [&'static str; 2], advertised: &Address, listen: Option<SocketAddr>) -> Self {
         let (key, address) = match (listen, advertised) {
             (Some(address), _) => (listen_key, address),
@@ -46,12 +47,12 @@ impl NodeConfig {
         Binding::new(["peer", "peer_listen"], &self.peer, self.peer_listen)
     }
 
-    /// Identifies the node's machine. `None` is the local machine.
+    /// Returns the host that identifies the node's machine, or `None` if its peer address is on loopback.
     fn machine(&self) -> Option<String> {
         (!self.peer.is_loopback()).then(|| self.peer.host())
     }
 
-    /// Returns the configured advertised and listen addresses, with their keys.
+    /// Returns the configured advertised and listen addresses, with their configuration keys.
     fn addresses(&self) -> impl Iterator<Item = (&'static str, Address)> {
         let addresses = [
             ("api", Some(self.api.clone())),
@@ -114,7 +115,8 @@ impl ServerConfig {
             .try_for_each(|(id, address)| self.require_tls(&format!("[dial] {id}"), address, *id, address))
     }
 
-    /// Describes the first client address that other machines can reach.
+    /// Returns a description, for error messages, of the first configured API address that other machines can reach, if
+    /// any.
     pub(crate) fn exposed_api(&self) -> Option<String> {
         self.nodes.iter().find_map(|node| {
             let exposed = |(key, address): &(&str, Address)| key.starts_with("api") && !address.is_loopback();

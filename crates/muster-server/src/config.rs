@@ -40,7 +40,7 @@ pub struct ServerConfig {
     /// The settings of the data directory.
     #[serde(default)]
     pub store: StoreTable,
-    /// The settings of sessions, actors, checkpoints and local workers.
+    /// The settings of the node's runtime: worker sessions, background actors, checkpoints and local workers.
     #[serde(default)]
     pub server: NodeOptions,
     /// The settings of the public API.
@@ -52,12 +52,12 @@ pub struct ServerConfig {
     /// The settings for authenticating metrics scrapers.
     #[serde(default)]
     pub metrics: MetricsTable,
-    /// The destination of exported spans. Default: spans are not exported.
+    /// The destination to which tracing spans are exported. Default: spans are not exported.
     pub tracing: Option<TracingOptions>,
     /// The settings of backups and the log archive.
     #[serde(default)]
     pub backup: BackupOptions,
-    /// The storage for payloads that are too large for the log.
+    /// The object storage for job payloads that are too large for the Raft log.
     #[serde(default)]
     pub payloads: PayloadOptions,
     /// The highest feature level that the node supports. It is set from the command line, not from the file.
@@ -78,7 +78,7 @@ pub struct ServerConfig {
     pub test_hooks: Option<TestHooks>,
 }
 
-/// One `[[node]]` table.
+/// The addresses and data directory of one node, from a `[[node]]` table in `cluster.toml`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeConfig {
@@ -98,7 +98,7 @@ pub struct NodeConfig {
     pub data: PathBuf,
 }
 
-/// The `[raft]` table.
+/// The `[raft]` table of `cluster.toml`: election timing, log retention and overload limits.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RaftTable {
@@ -115,10 +115,11 @@ pub struct RaftTable {
     /// snapshot. Default `"256MiB"`, at least `"1MiB"`.
     #[serde(deserialize_with = "size::deserialize")]
     pub log_keep_bytes: usize,
-    /// The age after which entries are purged, even if the log is small. Default `"1h"`, at least `"1m"`.
+    /// The age after which Raft log entries are purged, even if the log is small. Default `"1h"`, at least `"1m"`.
     #[serde(with = "duration")]
     pub log_keep: Duration,
-    /// The number of entries between the state hashes that the nodes compare. Default 4096, at least 1.
+    /// The number of log entries between the state hashes that the nodes compare to detect divergence. Default 4096, at
+    /// least 1.
     pub state_hash_every: u64,
     /// The leader rejects a tenant's new jobs while its earlier jobs have waited longer than this to be stored. Default
     /// `"1s"`, at least `"100ms"`.
@@ -147,7 +148,7 @@ impl Default for RaftTable {
     }
 }
 
-/// The `[metrics]` table.
+/// The `[metrics]` table of `cluster.toml`: authentication for the metrics endpoint.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct MetricsTable {
@@ -155,14 +156,14 @@ pub struct MetricsTable {
     pub key_file: Option<PathBuf>,
 }
 
-/// The `[store]` table.
+/// The `[store]` table of `cluster.toml`: the memory, disk space and flush settings of the data directory.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StoreTable {
     /// The amount of memory for the newest log entries. Default `"16MiB"`.
     #[serde(deserialize_with = "size::deserialize")]
     pub log_tail: usize,
-    /// Memory for cached blocks of rows and history. Default `"64MiB"`.
+    /// The memory for the database's block cache of the state and the job history. Default `"64MiB"`.
     #[serde(deserialize_with = "size::deserialize")]
     pub cache: usize,
     /// The memory use of live jobs above which the payloads of waiting jobs move to files. Default `"512MiB"`. `"0B"`
@@ -345,13 +346,13 @@ impl ServerConfig {
         }
     }
 
-    /// Returns the division of the process's memory limit.
+    /// Returns how the process's memory limit is divided between live jobs and the node's buffers.
     pub(crate) fn memory(&self) -> MemoryPlan {
         let limit = self.raft.memory_limit.map(|bytes| bytes as u64);
         MemoryPlan::new(limit, (self.store.log_tail + self.store.cache) as u64)
     }
 
-    /// Returns the division of the node's open-file limit.
+    /// Returns how the node's open-file limit is divided among databases, peers and clients.
     pub(crate) fn files(&self) -> FilePlan {
         let limit = self.open_files.unwrap_or(files::DEFAULT_LIMIT);
         let calls = self
@@ -362,7 +363,8 @@ impl ServerConfig {
         FilePlan::new(limit, calls.sum(), self.api.connections_max)
     }
 
-    /// Returns the options of one node's runtime, which has an HTTP worker for each webhook.
+    /// Returns the options of one node's runtime, adding an HTTP worker that delivers alerts for each configured
+    /// webhook.
     pub(crate) fn node_options(&self, node: u64) -> NodeOptions {
         let mut options = NodeOptions {
             node,

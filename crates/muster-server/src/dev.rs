@@ -14,10 +14,10 @@ use crate::probes::Readiness;
 use crate::run::{JoinOptions, Running, start_node, stop_signal};
 use crate::{DevArgs, Error, ServerConfig, logs};
 
-/// The maximum duration of a `sleep` job.
+/// The maximum duration of a job of the sample kind `sleep` in `muster dev`.
 const SLEEP_MAX: Duration = Duration::from_mins(10);
 
-/// Runs three nodes until SIGTERM or SIGINT.
+/// Runs `muster dev`: a three-node development cluster in this process, until SIGTERM or SIGINT.
 pub fn dev(args: DevArgs) -> Running {
     Box::pin(async { serve(args).await.map_err(Error::with_cause) })
 }

@@ -16,7 +16,7 @@ peer = "127.0.0.1:7101"
 data = "data"
 "#;
 
-/// One row of a table in the reference page.
+/// One configuration key as documented in a table of `docs/reference/configuration.md`.
 #[derive(Debug)]
 struct Row {
     /// The TOML table header, such as `[raft]` or `[[server.http_worker]]`.
@@ -54,7 +54,8 @@ fn rows() -> Vec<Row> {
     rows
 }
 
-/// Returns the required keys of a table. For `[backup]`, these are the keys that enable validation of the others.
+/// Returns the TOML for the required keys of a configuration table. For `[backup]`, these are the keys that enable
+/// validation of the others.
 fn context(table: &str) -> &'static str {
     match table {
         "[[server.http_worker]]" => {

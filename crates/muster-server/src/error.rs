@@ -8,19 +8,19 @@ pub enum Error {
     /// The configuration is invalid.
     #[error("{file}: {reason}", file = .file.display())]
     Config {
-        /// The file that contains the error.
+        /// The path of the file that contains the error.
         file: PathBuf,
-        /// The key, its value, and the allowed values.
+        /// A description of the error, with the configuration key, its value, and the allowed values.
         reason: String,
     },
     /// A listen address cannot be bound.
     #[error("node {node}: cannot listen on {key} = \"{address}\": {reason}")]
     Listen {
-        /// The node.
+        /// The id of the node that cannot listen.
         node: u64,
         /// The configuration key of the address.
         key: &'static str,
-        /// The address.
+        /// The address that cannot be bound.
         address: String,
         /// The operating system's error, and how to resolve it.
         reason: String,
@@ -28,14 +28,15 @@ pub enum Error {
     /// The data directory cannot be used.
     #[error("node {node}: data directory {dir}: {source}", dir = .dir.display())]
     Store {
-        /// The node.
+        /// The id of the node that owns the data directory.
         node: u64,
-        /// The directory.
+        /// The path of the unusable data directory.
         dir: PathBuf,
         /// The store's error.
         source: muster_store::Error,
     },
-    /// The record of this node's votes is lost, so its data cannot be refilled.
+    /// The record of this node's Raft votes is lost, so the node cannot be repaired from its peers and must be
+    /// replaced.
     #[error(
         "node {node}: data directory {dir}: both copies of the high-water mark are lost: {detail}. This node's votes \
          are unknown, so it must not rejoin under its id. If the directory was moved, is not mounted or was only \
@@ -44,17 +45,17 @@ pub enum Error {
         dir = .dir.display()
     )]
     VotesLost {
-        /// The node.
+        /// The id of the node whose votes are lost.
         node: u64,
-        /// The directory.
+        /// The path of the node's data directory.
         dir: PathBuf,
-        /// The problem with the high-water marks.
+        /// The problem with both copies of the high-water mark, the file that records the node's votes outside its log.
         detail: String,
     },
-    /// The node is not allowed to participate in the cluster, or its log failed.
+    /// The node is not allowed to participate in the cluster, or its Raft log failed.
     #[error("node {node}: {source}")]
     Raft {
-        /// The node.
+        /// The id of the node that failed.
         node: u64,
         /// The underlying error.
         source: muster_raft::Error,
@@ -62,7 +63,7 @@ pub enum Error {
     /// The `[backup]` table names a location or a key that cannot be used.
     #[error("node {node}: [backup] {source}")]
     Backup {
-        /// The node.
+        /// The id of the node that cannot use the backup settings.
         node: u64,
         /// The underlying error.
         source: muster_object_storage::Error,
@@ -70,7 +71,7 @@ pub enum Error {
     /// The `[payloads]` table names a location that cannot be used.
     #[error("node {node}: [payloads] {source}")]
     Payloads {
-        /// The node.
+        /// The id of the node that cannot use the payload storage.
         node: u64,
         /// The underlying error.
         source: muster_object_storage::Error,
@@ -78,7 +79,7 @@ pub enum Error {
     /// The `[tls]` table names certificates that cannot be used.
     #[error("node {node}: [tls] {source}")]
     Tls {
-        /// The node.
+        /// The id of the node that cannot use the certificates.
         node: u64,
         /// The underlying error.
         source: muster_tls::Error,
@@ -91,13 +92,13 @@ pub enum Error {
         /// The limit on open files.
         limit: u64,
     },
-    /// The test server could not start or serve its controls.
+    /// The test server could not start, or could not serve the endpoint through which tests control it.
     #[error("test server: {0}")]
     TestServer(String),
     /// An actor, a checkpoint or a listener failed permanently.
     #[error("node {node}: {reason}")]
     Node {
-        /// The node.
+        /// The id of the node that failed.
         node: u64,
         /// A description of the failure.
         reason: String,

@@ -3,30 +3,30 @@
 
 /// The usual open-file limit of a system on which it has not been raised.
 pub(crate) const DEFAULT_LIMIT: u64 = 1_024;
-/// The descriptors reserved for logs, listeners, threads, backups and the process's own outgoing calls.
+/// The file descriptors reserved for logs, listeners, threads, backups and the process's own outgoing calls.
 const BASE: u64 = 192;
-/// The descriptors reserved for connections from other nodes, each of which needs four.
+/// The file descriptors reserved for connections from other nodes. Each node opens four.
 const PEERS: u64 = 256;
-/// The maximum number of descriptors for the databases. This covers the frequently read files even of a history of
-/// several terabytes.
+/// The maximum number of file descriptors for the databases. This covers the frequently read files even of a job
+/// history of several terabytes.
 const DATABASES: u64 = 10_000;
 
-/// The division of a node's open-file limit.
+/// The division of a node's open-file limit among databases, peers and clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FilePlan {
-    /// The total limit.
+    /// The process's limit on open files and connections.
     pub(crate) limit: u64,
     /// The number of files that the databases may open.
     pub(crate) databases: usize,
-    /// The number of incoming connections from other nodes.
+    /// The maximum number of incoming connections from other nodes.
     pub(crate) peers: usize,
-    /// The number of connections from clients and workers.
+    /// The maximum number of connections from clients and workers.
     pub(crate) clients: usize,
 }
 
 impl FilePlan {
-    /// Divides `limit`. `calls` is the number of connections that local workers make, and `clients_max` caps the number
-    /// of client connections.
+    /// Divides the open-file limit `limit` among databases, peers and clients. `calls` is the number of connections
+    /// that local workers make, and `clients_max` caps the number of client connections.
     pub(crate) fn new(limit: u64, calls: u64, clients_max: usize) -> Self {
         let base = (BASE + calls).min(limit / 4);
         let peers = PEERS.min(limit / 4);

@@ -9,34 +9,36 @@ const MIB: u64 = 1 << 20;
 /// The baseline memory use: the binary, threads and connections, sessions, rules, tenants, the records of recently
 /// finished jobs, and the pages that the allocator retains for a few seconds after a burst.
 const BASE: u64 = 128 * MIB;
-/// The write buffers of the log's database: four of `StoreOptions::log_buffer_bytes`.
+/// The memory for the write buffers of the Raft log's database: four of `StoreOptions::log_buffer_bytes`.
 const LOG_BUFFERS: u64 = 32 * MIB;
-/// The state's write buffers: one for rows that await a flush, and one of the same size that is being flushed.
+/// The memory for the state database's write buffers: one for rows that await a flush, and one of the same size that is
+/// being flushed.
 const STATE_BUFFERS: u64 = 64 * MIB;
-/// The percentage of the remaining memory that live jobs may use.
+/// Live jobs may use this percentage of the memory that remains after the fixed-size components. The rest covers
+/// allocator overhead.
 const JOBS_PERCENT: u64 = 80;
 /// The minimum memory for live jobs.
 const JOBS_MIN: u64 = 16 * MIB;
 
-/// The division of a process's memory limit, in bytes.
+/// The division of a process's memory limit between live jobs and the node's buffers, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MemoryPlan {
-    /// The total limit; 0 means unlimited.
+    /// The process's total memory limit in bytes; 0 means unlimited.
     pub(crate) limit: u64,
     /// The memory for everything except live jobs.
     pub(crate) fixed: u64,
     /// The limit on the accounted memory of live jobs; 0 means unlimited.
     pub(crate) jobs: u64,
-    /// The limit for commands that are waiting for their reply.
+    /// The memory limit for commands that are waiting to be committed and applied.
     pub(crate) waiting: u64,
-    /// The limit for new jobs that have not yet reached the proposer. The same amount is reserved again for incoming
-    /// requests.
+    /// The memory limit for new jobs that the API has received but not yet submitted for replication. The same amount
+    /// is reserved again for incoming requests.
     pub(crate) arriving: u64,
 }
 
 impl MemoryPlan {
-    /// Divides the configured `limit`, or half of the machine's memory if none is configured. `log_and_cache` is the
-    /// configured memory of the log tail and the cache.
+    /// Divides the configured memory `limit`, or half of the machine's memory if none is configured, between live jobs
+    /// and buffers. `log_and_cache` is the configured memory of the log tail and the cache.
     pub(crate) fn new(limit: Option<u64>, log_and_cache: u64) -> Self {
         let limit = limit.unwrap_or_else(|| machine_memory() / 2);
         // The buffers scale with the limit. Without a limit, they have their maximum size.
@@ -56,7 +58,7 @@ impl MemoryPlan {
         }
     }
 
-    /// Checks that a configured limit is large enough. The default of half the machine's memory is not checked.
+    /// Checks that a configured memory limit is large enough. The default of half the machine's memory is not checked.
     pub(crate) fn validate(&self) -> Result<(), String> {
         let least = self.fixed + JOBS_MIN * 100 / JOBS_PERCENT;
         if self.limit == 0 || self.limit >= least {

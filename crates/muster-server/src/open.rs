@@ -6,8 +6,8 @@ use tracing::{info, warn};
 
 use crate::{Error, NodeConfig};
 
-/// Opens a node's data directory. If the data is corrupt, waits until the other nodes have a leader that can refill it,
-/// and then moves the corrupt data aside. Problems that a refill cannot repair are returned as errors.
+/// Opens a node's data directory. If the data is corrupt, waits until the other nodes have a leader from which it can
+/// be restored, and then moves the corrupt data aside. Problems that the peers cannot repair are returned as errors.
 pub(crate) async fn open(node: &NodeConfig, options: StoreOptions, raft: &RaftOptions) -> Result<Store, Error> {
     let to_error = |source| store_error(node, source);
     let damage = match blocking(node, options.clone(), Store::open).await? {

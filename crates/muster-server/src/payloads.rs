@@ -1,4 +1,4 @@
-//! Provides sessions with large payloads from the object store.
+//! Fetches large job payloads from the object store for delivery to workers.
 
 use std::sync::Arc;
 

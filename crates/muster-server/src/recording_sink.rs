@@ -13,14 +13,15 @@ use tracing::error;
 /// only.
 pub const RECORD_APPLIED: &str = "MUSTER_RECORD_APPLIED";
 
-/// A sink that forwards all notifications to the hub and records every applied entry.
+/// A receiver of applied log entries that records each one for the test checkers, and forwards all notifications to the
+/// node's runtime.
 pub(crate) struct RecordingSink {
     hub: Arc<NodeHub>,
     log: AppliedLog,
 }
 
 impl RecordingSink {
-    /// Creates a sink that records to a new file in `dir`.
+    /// Creates a sink that records the node's applied log entries in a new file in `dir`.
     pub(crate) fn create(hub: Arc<NodeHub>, dir: &Path, node: NodeId) -> std::io::Result<Self> {
         let log = AppliedLog::create(dir, node)?;
         Ok(Self { hub, log })

@@ -24,9 +24,10 @@ use crate::{Error, NodeConfig, ServerArgs, ServerConfig, certificates, logs, met
 
 /// The maximum time to wait for in-flight calls during shutdown.
 const SHUTDOWN_CALLS_TIMEOUT: Duration = Duration::from_secs(2);
-/// The maximum time to wait for a new cluster to reach its feature level.
+/// The maximum time that a node of a new cluster delays serving clients until the cluster has activated its initial
+/// feature level.
 const FEATURE_LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum time to wait for a failed log to shut down. The process must exit within a second.
+/// The maximum time to wait for Raft to shut down after a fatal error. The process must exit within a second.
 const ABANDON_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The name of the socket in the data directory on which a node serves local administrators.
@@ -254,7 +255,8 @@ fn open_payloads(config: &ServerConfig, node: u64) -> Result<Option<Payloads>, E
     Payloads::open(&config.payloads).map_err(|source| Error::Payloads { node, source })
 }
 
-/// Returns the sink for applied entries: the hub, wrapped in a recorder for tests if the environment requests one.
+/// Returns the receiver of applied log entries: the node's event hub, wrapped in a recorder for tests if the
+/// environment requests one.
 fn sink(hub: &Arc<NodeHub>, node: u64) -> Result<Arc<dyn ApplySink>, Error> {
     let Some(dir) = std::env::var_os(RECORD_APPLIED) else {
         return Ok(hub.clone());

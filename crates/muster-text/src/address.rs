@@ -31,7 +31,7 @@ impl Address {
         }
     }
 
-    /// The port.
+    /// Returns the port number of the address.
     pub fn port(&self) -> u16 {
         match self {
             Self::Ip(address) => address.port(),

@@ -15,9 +15,10 @@ use crate::file;
 use crate::name::NodeName;
 use crate::{Certificate, Error};
 
-/// The parent of generated cluster domains. The `.internal` top-level domain is reserved for private use.
+/// The domain under which a new cluster's domain is generated, for the names in node certificates. The `.internal`
+/// top-level domain is reserved for private use.
 const PARENT_DOMAIN: &str = "muster.internal";
-/// The validity period of an authority's certificate, in days.
+/// The validity period of the certificate authority's own certificate, in days.
 const AUTHORITY_DAYS: i64 = 3_650;
 /// How far certificates are backdated, to allow for clock skew between machines.
 const CLOCK_SKEW: Duration = Duration::hours(1);
@@ -39,7 +40,7 @@ pub enum Subject {
 /// A certificate authority, including its private key.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    /// The domain in the names of the cluster's nodes.
+    /// The cluster's domain, which ends each node's certificate name `node-ID.DOMAIN`.
     domain: String,
     until: OffsetDateTime,
 }
@@ -101,7 +102,7 @@ impl Authority {
         Err(Error::file(certificate, reason))
     }
 
-    /// Returns the domain in the names of the cluster's nodes.
+    /// Returns the cluster's domain, which ends each node's certificate name `node-ID.DOMAIN`.
     pub fn domain(&self) -> &str {
         &self.domain
     }
@@ -166,7 +167,8 @@ impl Authority {
     }
 }
 
-/// Derives a label from a hash of the authority's public key. The key is random, so the label is effectively unique.
+/// Derives the label for a certificate authority's name and generated domain from a hash of its public key. The key is
+/// random, so the label is effectively unique.
 fn label(pair: &KeyPair) -> String {
     let own = crate::digest(pair.public_key_raw());
     let number = own

@@ -75,8 +75,9 @@ impl Certificate {
         Ok(certificate)
     }
 
-    /// The host names and addresses at which the subject is reached: all alternative names except the node's name within the
-    /// cluster's domain. A host such as `node-1.example.com` only looks like that name, and is included.
+    /// The host names and addresses at which the subject is reached: all alternative names except the node's identity,
+    /// `node-ID.DOMAIN` in the cluster's domain. A host such as `node-1.example.com` only looks like that name, and is
+    /// included.
     pub fn hosts(&self) -> Vec<String> {
         let domain = self.nodes().next().map(|name| name.domain);
         let is_host = |name: &&String| NodeName::parse(name).is_none_or(|name| Some(name.domain) != domain);
@@ -98,13 +99,14 @@ impl Certificate {
         self.until.duration_since(self.from).unwrap_or_default()
     }
 
-    /// The DNS names that have the form of a node's name.
+    /// The DNS names in the certificate that have the form `node-ID.DOMAIN`, which identifies a node.
     pub fn nodes(&self) -> impl Iterator<Item = NodeName> {
         self.names.iter().filter_map(|name| NodeName::parse(name))
     }
 }
 
-/// A distinguished name is encoded from general to specific, so `CN=billing,CN=Users,DC=example` ends with `billing`.
+/// Returns the most specific common name in a distinguished name, or an empty string. A distinguished name is encoded
+/// from general to specific, so `CN=billing,CN=Users,DC=example` ends with `billing`.
 fn common_name(name: &X509Name<'_>) -> String {
     let Some(value) = name.iter_common_name().last().map(AttributeTypeAndValue::attr_value) else {
         return String::new();

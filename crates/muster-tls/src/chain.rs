@@ -19,7 +19,8 @@ pub(crate) struct VerifiedChain<'a> {
 }
 
 impl<'a> VerifiedChain<'a> {
-    /// Returns `None` if there is currently no valid path from the first certificate of `chain` to one of `roots`.
+    /// Builds the verified path from the first certificate of `chain` to one of `roots`. Returns `None` if there is
+    /// currently no valid path.
     pub(crate) fn build(chain: &[CertificateDer<'static>], roots: &'a [CertificateDer<'static>]) -> Option<Self> {
         let (leaf, others) = chain.split_first()?;
         let anchors: Vec<_> = roots

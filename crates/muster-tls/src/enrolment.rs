@@ -1,4 +1,4 @@
-//! Certificate enrolment: a node generates its key, and a member signs the certificate.
+//! Certificate enrolment: a new node generates its key, and an existing cluster member signs its certificate.
 
 use muster_text::file::Readers;
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData, SignatureAlgorithm};
@@ -6,7 +6,7 @@ use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData, SignatureAlgorithm};
 use crate::file;
 use crate::{Authority, Error, Subject, TlsOptions};
 
-/// A member's response to an enrolment request, in PEM format.
+/// A cluster member's response to a new node's request for a certificate, in PEM format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedCertificate {
     /// The new node's certificate.
@@ -15,18 +15,19 @@ pub struct SignedCertificate {
     pub authority: String,
 }
 
-/// An enrolment in progress. Holds the node's new key until its certificate has been signed.
+/// A new node's pending request for a certificate. Holds the node's private key until a cluster member has signed the
+/// certificate.
 pub struct Enrolment {
     key: KeyPair,
 }
 
 impl Enrolment {
-    /// Starts an enrolment by generating a key.
+    /// Generates the new node's key, as the first step in obtaining its certificate.
     pub fn begin() -> Result<Self, Error> {
         Ok(Self { key: crate::new_key()? })
     }
 
-    /// Returns the public key for which a member signs the certificate.
+    /// Returns the new node's public key, for which a cluster member signs the certificate.
     pub fn public_key(&self) -> &[u8] {
         self.key.public_key_raw()
     }

@@ -30,7 +30,7 @@ pub use options::TlsOptions;
 pub use tls::Tls;
 pub use web::{BUNDLED_ROOTS, root_cause, web_authorities, web_client, web_roots};
 
-/// The SHA-256 digest of a certificate, used to pin an authority.
+/// The SHA-256 digest of a certificate, used to pin a certificate authority.
 pub type Digest = [u8; 32];
 
 pub(crate) fn digest(certificate: &[u8]) -> Digest {

@@ -50,14 +50,16 @@ impl Files {
     }
 }
 
-/// The certificates and TLS configurations built from `Files`. They are active until the files change.
+/// A node's parsed certificates and the TLS configurations built from them. They are active until the certificate files
+/// change.
 pub(crate) struct Material {
     pub(crate) domain: String,
     /// The certificate of this node.
     pub(crate) own: Certificate,
     /// The digest of the authority at the root of this node's certificate chain.
     pub(crate) authority: Digest,
-    /// Expiry times by metric label. A chain expires with its first certificate or intermediate certificate to expire.
+    /// The expiry times of the node, authority and API certificates, by metric label. A chain expires as soon as its
+    /// leaf or an intermediate certificate does.
     pub(crate) expiries: Vec<(&'static str, SystemTime)>,
     /// The configuration for incoming connections from other nodes. It also accepts clients without a certificate,
     /// because a new node connects to request one.
@@ -138,7 +140,8 @@ impl Material {
     }
 }
 
-/// Clients may trust a root that this node does not know. In that case every certificate in the file is assumed to be needed.
+/// Returns when the certificate chain presented to API clients expires. Clients may trust a root that this node does
+/// not know. In that case every certificate in the file is assumed to be needed.
 fn api_expiry(chain: &Chain, authorities: &[CertificateDer<'static>]) -> Option<SystemTime> {
     let roots = [authorities, webpki_root_certs::TLS_SERVER_ROOT_CERTS].concat();
     VerifiedChain::build(chain, &roots).map_or_else(|| first_expiry(chain), |verified| Some(verified.until))
@@ -255,7 +258,7 @@ fn dial(
     Ok(config)
 }
 
-/// The listeners that present the API certificate.
+/// The listeners that present the client-facing certificate: the API port and the metrics port.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Listener {
     Api,

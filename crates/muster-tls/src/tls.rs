@@ -13,7 +13,7 @@ use crate::material::{Files, Material};
 use crate::name::NodeName;
 use crate::{Authority, Certificate, Digest, Error, Subject, TlsOptions, file};
 
-/// The interval at which the files are checked for changes.
+/// The interval at which the certificate and key files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A node's current certificates and TLS configurations. Clones are cheap and share the same state.
@@ -23,7 +23,7 @@ pub struct Tls(Arc<Inner>);
 struct Inner {
     node: u64,
     options: TlsOptions,
-    /// The most recent valid file contents, and the configurations built from them.
+    /// The most recent valid contents of the certificate and key files, and the TLS configurations built from them.
     current: ArcSwap<(Files, Material)>,
 }
 
@@ -112,8 +112,8 @@ impl Tls {
         })
     }
 
-    /// Reloads the files whenever they change, and never returns. If the new files are invalid, the previous
-    /// configuration remains active.
+    /// Reloads the certificate and key files whenever they change, and never returns. If the new files are invalid, the
+    /// previous configuration remains active.
     pub async fn watch_files(self) {
         let mut last_failure = None;
         loop {
@@ -146,7 +146,7 @@ impl Tls {
         }
     }
 
-    /// Reloads the files if they have changed, and returns whether they had.
+    /// Reloads the certificate and key files if they have changed, and returns whether they had.
     fn reload_if_changed(&self) -> Result<bool, Error> {
         let inner = &self.0;
         let files = Files::read(&inner.options)?;

@@ -1,4 +1,4 @@
-//! Background tenants that add load but are not measured.
+//! Extra tenants that a benchmark creates with `--tenants`, and the unmeasured background load that they add.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -13,7 +13,7 @@ use super::{Bench, bar, payload};
 
 /// The combined enqueue rate of all background tenants, in jobs per second.
 const RATE: u32 = 100;
-/// The number of concurrent callers that create the tenants.
+/// The number of concurrent callers that create the benchmark's background tenants.
 const CALLERS: u32 = 64;
 
 /// Creates a tenant, unless an earlier measurement has already created it.
@@ -55,7 +55,8 @@ pub(super) fn name(number: u32) -> String {
     format!("bench-other-{number}")
 }
 
-/// Enqueues jobs for the background tenants in round-robin order. Does nothing if there are no background tenants.
+/// A task that adds unmeasured load to a benchmark by enqueueing jobs for the background tenants in round-robin order.
+/// Does nothing if there are no background tenants.
 pub(super) struct BackgroundLoad {
     stop: Arc<AtomicBool>,
     jobs: Option<JoinHandle<Result<u64>>>,

@@ -24,7 +24,8 @@ pub(crate) async fn run(bench: &mut Bench) -> Result<Figures> {
     Ok(figures)
 }
 
-/// Enqueues batches until the budget is exhausted. The returned latencies are per batch.
+/// Enqueues batches from concurrent callers until the measurement's job count or time limit is reached. The returned
+/// latencies are per batch.
 pub(super) async fn call(bench: &Bench, budget: &Arc<Budget>, queue: &str, bar: &ProgressBar) -> Result<Enqueued> {
     let (batch, bytes) = (bench.args.batch, bench.args.payload_bytes);
     let target = bench.target(queue);

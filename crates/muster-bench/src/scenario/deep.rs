@@ -1,4 +1,5 @@
-//! The deep scenario: throughput and memory use while a queue is nearly empty and while it is at full length.
+//! The `deep` benchmark scenario: compares throughput and memory use between a nearly empty queue and a queue that
+//! holds `--jobs` jobs.
 
 use anyhow::Result;
 

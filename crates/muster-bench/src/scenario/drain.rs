@@ -10,7 +10,7 @@ use crate::report::Figures;
 
 /// The number of jobs per call while filling the queue.
 const FILL_BATCH: u64 = 1_000;
-/// The maximum number of jobs to drain. With more, filling the queue would dominate the run.
+/// The maximum number of jobs in the `drain` scenario. With more, filling the queue would dominate the run.
 const JOBS_MAX: u64 = 100_000;
 
 pub(crate) async fn run(bench: &mut Bench) -> Result<Figures> {

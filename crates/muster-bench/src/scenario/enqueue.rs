@@ -13,7 +13,7 @@ use super::{Bench, Budget, bar, payload};
 use crate::measure::Times;
 use crate::report::Figures;
 
-/// The combined results of all callers.
+/// The results of an enqueue load, combined over all callers: accepted jobs, errors and enqueue latencies.
 pub(super) struct Enqueued {
     pub(super) jobs: u64,
     pub(super) errors: u64,
@@ -42,8 +42,8 @@ pub(crate) async fn run(bench: &mut Bench, callers: u32) -> Result<Figures> {
     Ok(figures)
 }
 
-/// Runs `callers` concurrent producers until the budget is exhausted. Each payload contains its creation time, relative
-/// to `epoch`.
+/// Runs `callers` concurrent producers until the measurement's job count or time limit is reached. Each payload
+/// contains its creation time, relative to `epoch`.
 pub(super) async fn call(
     bench: &Bench,
     budget: &Arc<Budget>,

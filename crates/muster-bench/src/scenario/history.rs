@@ -11,13 +11,14 @@ use crate::report::{Figures, Operation};
 
 /// The retention period of finished jobs in the `retention` scenario.
 const RETENTION: Duration = Duration::from_mins(1);
-/// The number of jobs that `search` enqueues per round. All jobs of a round share a correlation id, and the first one
-/// is tagged.
+/// The number of jobs that the `search` scenario enqueues at once to fill the history. The jobs of one such round share
+/// a correlation id, and the first one is tagged.
 const JOBS_PER_ROUND: u64 = 2_000;
 /// The number of times that each search is repeated.
 const REPETITIONS: u64 = 21;
 
-/// Runs `--jobs` jobs at the last `--rate`, and reports one row per `--seconds` interval.
+/// Measures latency and history size while old finished jobs are being deleted. Runs `--jobs` jobs at the last
+/// `--rate`, and reports one row per `--seconds` interval.
 pub(crate) async fn retention(bench: &mut Bench) -> Result<Vec<Figures>> {
     ensure!(
         bench.args.spawn,
@@ -88,7 +89,7 @@ pub(crate) async fn search(bench: &mut Bench) -> Result<Vec<Operation>> {
     Ok(operations)
 }
 
-/// Runs the jobs in rounds, and returns the time at which each round was enqueued.
+/// Fills the job history by running `--jobs` jobs in rounds, and returns the time at which each round was enqueued.
 async fn fill(bench: &Bench, queue: &str) -> Result<Vec<SystemTime>> {
     let (all, now) = (bench.args.jobs, Instant::now());
     let bar = bar("filling the history", all);

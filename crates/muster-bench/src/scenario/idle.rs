@@ -9,7 +9,7 @@ use super::Bench;
 use crate::process;
 use crate::report::Operation;
 
-/// The time allowed for background work from earlier scenarios to finish.
+/// The delay before an idle cluster is measured, so that background work from earlier scenarios can finish.
 const SETTLE: Duration = Duration::from_secs(3);
 /// The minimum measurement period. CPU time has a resolution of 10 ms per process, so a shorter period could not
 /// resolve 1% usage.

@@ -15,12 +15,13 @@ use crate::plot::{Plot, Scale};
 use crate::report::Operation;
 
 const KILLS: u32 = 5;
-/// How long the load runs before the kill, and again after the first acknowledgement that follows the kill.
+/// How long the enqueue load runs before the leader is killed, and again after the next leader has acknowledged a job.
 const LOAD_PERIOD: Duration = Duration::from_secs(2);
 /// The width of the time buckets in which acknowledgements are counted for the plot.
 const BUCKET_WIDTH: Duration = Duration::from_millis(50);
 
-/// Returns the measurements, and a plot of the kill with the longest gap between acknowledgements.
+/// Kills the leader repeatedly under load. Returns the failover times and failed calls, and a throughput plot of the
+/// longest failover.
 pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Result<(Vec<Operation>, Plot)> {
     let cluster = require_spawned(cluster)?;
     let mut gaps = Operation::new("leader killed: longest time without an acknowledgement", "s");

@@ -43,13 +43,13 @@ use crate::report::Figures;
 const KIND: &str = "muster-bench";
 /// The worker concurrency for draining a queue outside a measurement.
 const CLEANUP_CONCURRENCY: u32 = 512;
-/// How long a queue can go without progress before the scenario fails.
+/// How long a benchmark waits for the next job to succeed before the scenario fails.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// State shared by all scenarios.
 pub(crate) struct Bench {
     pub client: Client,
-    /// Builds additional clients.
+    /// The connection settings for additional clients, such as those of workers.
     client_builder: ClientBuilder,
     pids: Vec<u32>,
     pub args: BenchArgs,
@@ -91,7 +91,8 @@ impl Bench {
         format!("bench-{}-{number}", self.run)
     }
 
-    /// Returns a target that spreads jobs over the background tenants, or uses the client's tenant if there are none.
+    /// Returns a destination for jobs that spreads them over `queue` in each background tenant, or uses the client's
+    /// tenant if there are no background tenants.
     fn target(&self, queue: &str) -> Target {
         Target::spread(queue, self.args.tenants, Arc::clone(&self.next_tenant))
     }
@@ -104,7 +105,7 @@ impl Bench {
         })
     }
 
-    /// Returns a budget of `jobs` jobs with effectively no time limit.
+    /// Returns limits for a measurement that ends after `jobs` jobs, with effectively no time limit.
     fn budget_of(jobs: u64) -> Arc<Budget> {
         Arc::new(Budget {
             left: AtomicU64::new(jobs),
@@ -145,14 +146,15 @@ impl Bench {
     }
 }
 
-/// The job count and time limit of one measurement.
+/// The limits that end a benchmark measurement: the number of jobs still to enqueue, and a deadline.
 pub(crate) struct Budget {
     left: AtomicU64,
     until: Instant,
 }
 
 impl Budget {
-    /// Takes `count` jobs from the budget. Returns `false` if too few jobs remain or the time limit has passed.
+    /// Reserves `count` of the measurement's remaining jobs. Returns `false` if too few jobs remain or the time limit
+    /// has passed.
     fn take(&self, count: u64) -> bool {
         Instant::now() < self.until
             && self
@@ -161,13 +163,13 @@ impl Budget {
                 .is_ok()
     }
 
-    /// Exhausts the budget, so that no further jobs can be taken.
+    /// Sets the number of remaining jobs to zero, which stops the measurement's callers.
     fn end(&self) {
         self.left.store(0, Ordering::Relaxed);
     }
 }
 
-/// A measurement in progress, holding the counter values from its start.
+/// A benchmark measurement in progress, with the time, log index, CPU time and disk writes at its start.
 struct Meter {
     client: Client,
     name: String,
@@ -247,7 +249,8 @@ fn random_bytes(bytes: u32) -> Vec<u8> {
     data
 }
 
-/// Builds a job whose payload starts with the time at which it was due, in microseconds since `epoch`.
+/// Builds a benchmark job whose payload starts with the time at which its enqueue was due, in microseconds since
+/// `epoch`.
 fn payload(bytes: u32, epoch: Instant, due: Instant) -> RawJob {
     let mut data = random_bytes(bytes);
     let stamp = (due.saturating_duration_since(epoch).as_micros() as u64).to_le_bytes();
@@ -287,7 +290,7 @@ impl StartLatencies {
     }
 }
 
-/// Returns the time elapsed since the payload's job was due.
+/// Returns the time elapsed since a job's enqueue was due, using the timestamp at the start of its payload.
 fn age(payload: &RawPayload, epoch: Instant) -> Option<Duration> {
     let stamp: [u8; 8] = payload.data.get(..8)?.try_into().ok()?;
     Some(
@@ -313,7 +316,7 @@ fn bar(name: &str, jobs: u64) -> ProgressBar {
     bar
 }
 
-/// A worker with a no-op handler.
+/// A benchmark worker that runs in a background task and completes each job immediately.
 struct Runner {
     stats: Box<dyn Fn() -> WorkerStats + Send>,
     stop: oneshot::Sender<()>,
@@ -321,7 +324,8 @@ struct Runner {
 }
 
 impl Runner {
-    /// Starts a worker for the tenants to which a [`Target`] sends jobs.
+    /// Starts a worker for `queue` in every tenant to which a [`Target`] can send jobs. It calls `on_job` when a job
+    /// starts.
     async fn start(
         bench: &Bench,
         queue: &str,

@@ -20,12 +20,12 @@ const RATE_MULTIPLIERS: [u32; 3] = [10, 100, 1_000];
 /// The number of the noisy tenant's callers. Each waits for a response before its next call, which bounds the calls in
 /// flight on a busy cluster.
 const CALLERS: u32 = 16;
-/// The number of callers in a flood, and the number of jobs per call.
+/// The number of concurrent callers and the number of jobs per call with which the noisy tenant saturates the cluster.
 const FLOOD: (u32, u32) = (250, 100);
 const NOISY: &str = "bench-noisy";
 
-/// Returns one row per load level of the noisy tenant. The rows describe the quiet tenant's jobs, except that CPU time
-/// is divided by the jobs of all tenants.
+/// Measures a quiet tenant's latency, and returns one row per load level of a noisy tenant that shares its workers. The
+/// rows describe the quiet tenant's jobs, except that CPU time is divided by the jobs of all tenants.
 pub(crate) async fn run(bench: &mut Bench) -> Result<Vec<Figures>> {
     make_tenant(&bench.client, NOISY).await?;
     let noisy = bench.client.with_tenant(NOISY)?;
@@ -38,7 +38,7 @@ pub(crate) async fn run(bench: &mut Bench) -> Result<Vec<Figures>> {
     Ok(all)
 }
 
-/// The load that the noisy tenant generates.
+/// The enqueue load of the noisy tenant, which competes for workers with the tenant being measured.
 struct Load {
     name: String,
     callers: u32,
@@ -123,8 +123,8 @@ async fn measure_with_load(bench: &mut Bench, noisy: &Client, load: Option<Load>
     Ok(figures)
 }
 
-/// The noisy tenant's running callers. They enqueue at the load's rate, or as fast as the cluster accepts if that is
-/// slower.
+/// The tasks that enqueue the noisy tenant's jobs. They enqueue at the requested rate, or as fast as the cluster
+/// accepts if that is slower.
 struct NoisyCallers {
     stop: Arc<AtomicBool>,
     accepted: Arc<AtomicU64>,

@@ -15,7 +15,7 @@ use crate::measure::Times;
 use crate::postgres::Postgres;
 use crate::report::{Figures, Operation};
 
-/// The pause between the start of one job and the next commit, which lets the system become idle.
+/// The pause between the start of one job and the commit of the next outbox row, which lets the system become idle.
 const IDLE: Duration = Duration::from_millis(20);
 const PENDING: &str = "SELECT EXISTS (SELECT FROM muster_outbox)";
 
@@ -41,7 +41,8 @@ pub(crate) async fn run(bench: &mut Bench, cluster: Option<&Cluster>) -> Result<
     Ok((vec![bulk, backlog, latency], ratio))
 }
 
-/// Inserts rows with distinct payloads, and measures the time from starting the relay until the table is empty.
+/// Measures the outbox relay's throughput: inserts `jobs` rows with distinct payloads, starts the relay, and waits
+/// until the table is empty.
 async fn backlog(
     bench: &mut Bench,
     cluster: &Cluster,
@@ -77,7 +78,8 @@ async fn backlog(
     Ok((figures, relay))
 }
 
-/// Commits one row at a time. The latency starts before the `INSERT`, so it includes the commit itself.
+/// Measures the latency from an outbox commit to the job's start, one row at a time. The latency starts before the
+/// `INSERT`, so it includes the commit itself.
 async fn latency(bench: &mut Bench, database: &Connection) -> Result<Figures> {
     let (name, queue) = ("outbox, commit to start", bench.queue());
     let bar = bar(name, bench.args.jobs);

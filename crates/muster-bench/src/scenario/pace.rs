@@ -14,9 +14,9 @@ use super::{Budget, payload};
 use crate::clock::Clock;
 use crate::measure::Times;
 
-/// Enqueues `rate` jobs per second until the budget is exhausted. Latency is measured from when a call was due rather
-/// than from when it was made, because a stall would otherwise hide the calls that it delayed (coordinated omission).
-/// Each payload contains the time at which it was due.
+/// Enqueues `rate` jobs per second until the measurement's job count or time limit is reached. Latency is measured from
+/// when a call was due rather than from when it was made, because a stall would otherwise hide the calls that it
+/// delayed (coordinated omission). Each payload contains the time at which it was due.
 pub(super) async fn pace(
     client: &Client,
     rate: u32,

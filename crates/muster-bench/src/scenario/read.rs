@@ -54,7 +54,8 @@ pub(crate) async fn run(bench: &mut Bench, callers: u32, stale: bool) -> Result<
     Ok(figures)
 }
 
-/// Reads the job repeatedly, until the budget is exhausted or an error occurs.
+/// Reads one job repeatedly until the measurement ends or a read fails. Returns the latency of each read, and the error
+/// if there was one.
 async fn caller(
     client: Client,
     budget: Arc<Budget>,

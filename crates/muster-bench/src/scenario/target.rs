@@ -1,4 +1,4 @@
-//! Selects the queue and tenant for each job.
+//! Selects the queue and tenant for each job that a benchmark enqueues.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -8,8 +8,8 @@ use muster_client::Enqueue;
 use super::background_tenants::name;
 use super::to;
 
-/// The destination of jobs: a queue of the client's tenant, or the queue of that name in each background tenant in
-/// turn.
+/// The destination of a benchmark's jobs: a queue of the client's tenant, or the queue of that name in each background
+/// tenant in turn.
 #[derive(Clone)]
 pub(super) struct Target {
     queue: Arc<str>,

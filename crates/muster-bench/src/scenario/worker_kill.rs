@@ -16,15 +16,16 @@ use super::{Bench, KIND, Runner, bar};
 use crate::report::Operation;
 
 const KILLS: u32 = 5;
-/// The enqueue rate during the scenario, in jobs per second.
+/// The enqueue rate while workers are being killed, in jobs per second.
 const RATE: u32 = 1_000;
-/// The number of jobs that the victim is running when it is killed.
+/// The number of jobs that a worker is running when the benchmark kills it.
 const HELD: u32 = 64;
-/// How long to wait for the victim to fill its slots, and for another worker to start the victim's jobs.
+/// How long to wait for the worker that will be killed to fill its slots, and then for another worker to start its
+/// jobs.
 const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The jobs that the victim has started and that have not yet restarted on another worker.
+/// The jobs that the killed worker had started and that have not yet restarted on another worker.
 type Held = Arc<Mutex<HashSet<JobId>>>;
 
 pub(crate) async fn run(bench: &mut Bench) -> Result<Vec<Operation>> {

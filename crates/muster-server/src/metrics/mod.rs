@@ -25,11 +25,12 @@ use crate::probes::Readiness;
 use crate::run::{RunningNode, listen};
 use crate::{Error, ServerConfig};
 
-/// The interval at which the recorder's upkeep runs and the open-file count is updated.
+/// The interval at which the Prometheus recorder's maintenance runs and the open-file gauge is updated.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
-/// The maximum size of a request. Even a browser's request is smaller.
+/// The maximum size of an HTTP request to the metrics port. Even a browser's request is smaller.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
-/// The minimum length of the key. Failed attempts are not throttled, so the key must be too long to guess.
+/// The minimum length of the key that metrics scrapers present. Failed attempts are not throttled, so the key must be
+/// too long to guess.
 const KEY_BYTES_MIN: usize = 16;
 
 /// The sources of scrape-time metrics, one for each node that has started in this process.
@@ -119,7 +120,8 @@ pub(crate) fn serve(
     Ok(())
 }
 
-/// Serves a single request and closes the connection. Keep-alive is unnecessary, because scrapes are seconds apart.
+/// Serves a single metrics or health probe request and closes the connection. Keep-alive is unnecessary, because
+/// scrapes are seconds apart.
 async fn respond(
     mut scrape: impl AsyncRead + AsyncWrite + Unpin,
     lacks_certificate: bool,
@@ -179,8 +181,8 @@ pub(crate) fn key(file: &Path) -> Result<blake3::Hash, String> {
     Ok(blake3::hash(key.as_bytes()))
 }
 
-/// Returns whether the request presents the key. The file is read each time, so that changing the key requires no
-/// restart.
+/// Returns whether the HTTP request presents the metrics key as a bearer token. The file is read each time, so that
+/// changing the key requires no restart.
 fn has_valid_key(request: &[u8], file: &Path) -> bool {
     let request = String::from_utf8_lossy(request);
     let presented = request.lines().find_map(|line| {

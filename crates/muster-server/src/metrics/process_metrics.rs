@@ -4,7 +4,7 @@ use muster_net::files;
 use muster_service::{Exporter, Exposition};
 use muster_store::DatabaseProperties;
 
-/// The unit of times in `/proc`, which is fixed on all supported architectures.
+/// The number of clock ticks per second, the unit of times in `/proc`. It is fixed on all supported architectures.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 type Property = fn(&DatabaseProperties) -> u64;
@@ -45,7 +45,8 @@ const ROCKSDB: [(&str, &str, Property); 7] = [
     ),
 ];
 
-/// Renders the metrics. `exporter` is `None` while the node is starting. Blocks.
+/// Renders the build, process and RocksDB metrics in the Prometheus text format. `exporter` is `None` while the node is
+/// starting. This function blocks.
 pub(crate) fn render(exporter: Option<&Exporter>) -> String {
     let mut text = Exposition::default();
     text.family("muster_build_info", "gauge", "The version of the binary; always 1.")

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use metrics::{Counter, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
 
-/// Each summary that has a histogram, and the histogram's name.
+/// The latency metrics that are exported as both a summary and a histogram: the summary's name, and the histogram's
+/// name.
 pub(crate) const HISTOGRAMS: [(&str, &str); 5] = [
     ("muster_api_call_seconds", "muster_api_call_duration_seconds"),
     ("muster_apply_seconds", "muster_apply_duration_seconds"),

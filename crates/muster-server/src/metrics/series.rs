@@ -4,7 +4,7 @@ use ::metrics::{counter, describe_counter, describe_gauge, describe_histogram, g
 use muster_core::{LimitLevel, QuotaBound};
 use muster_service::{CALLS, Reason};
 
-/// The name and help text of each metric without labels.
+/// The name and help text of each counter without labels.
 const COUNTERS: &[(&str, &str)] = &[
     (
         "muster_backup_archive_bytes_total",
@@ -151,7 +151,7 @@ pub(crate) fn register_at_zero() {
         describe_gauge!(name, help);
         gauge!(name).set(0.0);
     }
-    // The age is not known yet.
+    // The staleness of the node's state is not known yet.
     gauge!("muster_state_age_seconds").set(-1.0);
     for &(name, help) in SUMMARIES {
         describe_histogram!(name, help);

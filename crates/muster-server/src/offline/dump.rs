@@ -32,8 +32,8 @@ pub struct DumpArgs {
     pub output: OutputFormat,
 }
 
-/// Prints the log entries and returns the exit code: 0 on success, 1 if an entry cannot be read, and 4 if the directory
-/// cannot be opened.
+/// Runs `muster log dump`: prints a stopped node's Raft log entries and returns the exit code: 0 on success, 1 if an
+/// entry cannot be read, and 4 if the directory cannot be opened.
 pub fn dump(args: &DumpArgs) -> u8 {
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     let mut failed = None;

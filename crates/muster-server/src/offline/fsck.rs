@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::args::OutputFormat;
 
-/// The delay before a progress bar is shown, so that short inspections show none.
+/// The delay before `muster fsck` shows a progress bar, so that short checks show none.
 const SHOW_AFTER: Duration = Duration::from_millis(700);
 
 /// `muster fsck`.
@@ -24,8 +24,8 @@ pub struct FsckArgs {
     pub output: OutputFormat,
 }
 
-/// Checks the data, prints the findings, and returns the exit code: 0 if the data is intact, 1 if any is corrupt or
-/// lost, and 4 if the directory cannot be opened.
+/// Runs `muster fsck`: checks a stopped node's data, prints the findings, and returns the exit code: 0 if the data is
+/// intact, 1 if any is corrupt or lost, and 4 if the directory cannot be opened.
 pub fn fsck(args: &FsckArgs) -> u8 {
     let mut bar = Bar::new();
     let inspected = inspect(&args.data, &mut |progress| bar.show(progress));
@@ -146,7 +146,8 @@ fn json(found: &Inspection) -> Value {
     })
 }
 
-/// Shows a progress bar for the log and then one for the state, on standard error if that is a terminal.
+/// The progress display of `muster fsck`: a bar for the log and then one for the state, on standard error if that is a
+/// terminal.
 struct Bar {
     started_at: Instant,
     drawn: Option<ProgressBar>,

@@ -1,4 +1,5 @@
-//! `muster node rebuild`: marks the data directory of a stopped node, so that its next start refills it from its peers.
+//! `muster node rebuild`: marks the data directory of a stopped node, so that its next start replaces the data with a
+//! copy from its peers.
 
 use clap::Args;
 use muster_store::Store;
@@ -16,7 +17,8 @@ pub struct RebuildArgs {
     pub node: u64,
 }
 
-/// Marks the data directory for a refill and prints the next step.
+/// Marks a stopped node's data directory so that its next start replaces the data with a copy from its peers, and
+/// prints how to start the node.
 pub fn rebuild(args: &RebuildArgs) -> Result<(), Error> {
     let config = ServerConfig::load(&args.config)?;
     let invalid = |reason| Error::Config {

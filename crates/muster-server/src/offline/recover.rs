@@ -13,13 +13,13 @@ use muster_store::{LogPosition, Store, offline};
 use crate::offline::restore;
 use crate::{NodeConfig, ServerConfig};
 
-/// How long to wait for other nodes to respond before they are considered unreachable.
+/// How long a recovery from quorum loss waits for the other nodes to respond before it considers them unreachable.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The parameters of a recovery.
+/// The parameters for recovering a cluster from one surviving node after the permanent loss of a quorum.
 #[derive(Clone, Debug)]
 pub struct RecoverRequest<'a> {
-    /// The configuration.
+    /// The cluster's configuration, from `cluster.toml`.
     pub config: &'a ServerConfig,
     /// The id of the surviving node, which must be on this machine and stopped.
     pub node: u64,
@@ -27,25 +27,26 @@ pub struct RecoverRequest<'a> {
     pub lost: Vec<u64>,
     /// The last log positions of other survivors that are not running, as [`Inspected`] reports them.
     pub others: Vec<(u64, LogPosition)>,
-    /// Whether to only report the result, without changing anything.
+    /// Whether to only report what the recovery would do, without changing anything.
     pub dry_run: bool,
 }
 
 /// The reason why a recovery failed. Nothing has been changed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// The configuration has no such node.
+    /// The configuration does not list the surviving node, or its certificates cannot be loaded.
     #[error("{0}")]
     Config(String),
-    /// The survivor's data cannot be used.
+    /// The surviving node's data directory cannot be used.
     #[error("data directory {dir}: {reason}", dir = .dir.display())]
     Data {
-        /// The directory.
+        /// The path of the surviving node's data directory.
         dir: PathBuf,
         /// A description of the problem.
         reason: String,
     },
-    /// A safety check failed.
+    /// A check found that the recovery is unnecessary or unsafe, for example because another survivor has a more recent
+    /// log.
     #[error("{0}")]
     Rejected(String),
 }
@@ -53,7 +54,7 @@ pub enum RecoverError {
 /// The log position and state of a surviving node.
 #[derive(Clone, Debug)]
 pub struct Inspected {
-    /// The node.
+    /// The id of the inspected node.
     pub node: u64,
     /// The cluster id.
     pub cluster: u128,
@@ -61,17 +62,17 @@ pub struct Inspected {
     pub log_end: LogPosition,
     /// The last entry that is known to have been committed.
     pub committed: LogPosition,
-    /// Replicated time at the end of the log, in milliseconds since the Unix epoch.
+    /// The cluster's time at the end of the node's log, in milliseconds since the Unix epoch.
     pub time_ms: u64,
     /// The state hash at the end of the log.
     pub state_hash: u64,
     /// The counts of live jobs at the end of the log.
     pub live: muster_core::LiveCounts,
-    /// Voters of the old cluster.
+    /// The ids of the voters of the cluster that lost its quorum.
     pub voters: Vec<u64>,
 }
 
-/// The result of a recovery.
+/// The result of recovering a cluster from one surviving node after the loss of a quorum.
 #[derive(Clone, Debug)]
 pub struct Recovered {
     /// The survivor's state before the recovery.
@@ -227,7 +228,7 @@ fn open_copy(
     Ok((state, found, facts))
 }
 
-/// Checks that a recovery is necessary and safe, and returns the other survivors.
+/// Checks that recovering from quorum loss is necessary and safe, and returns the ids of the other surviving nodes.
 async fn check_preconditions(
     request: &RecoverRequest<'_>,
     node: &NodeConfig,

@@ -5,7 +5,7 @@ use muster_raft::MemberConfig;
 
 use crate::ServerConfig;
 
-/// Returns all configured nodes as the members of a new cluster.
+/// Returns all configured nodes as the members of the new cluster that a restore creates.
 pub fn members(config: &ServerConfig) -> Vec<MemberConfig> {
     let member = |node: &crate::NodeConfig| MemberConfig {
         id: node.id,
@@ -15,7 +15,7 @@ pub fn members(config: &ServerConfig) -> Vec<MemberConfig> {
     config.nodes.iter().map(member).collect()
 }
 
-/// Returns the data directories of the given nodes.
+/// Returns the id and configured data directory of each node into which a backup is restored.
 pub fn restore_nodes(config: &ServerConfig, nodes: &[u64]) -> Result<Vec<RestoreNode>, String> {
     let node = |id: &u64| {
         let node = config.node(*id)?;

@@ -1,4 +1,5 @@
-//! The operations of the control endpoint: draining, advancing the clock and changing the leader.
+//! The operations of the test server's control endpoint: waiting until no work remains (draining), advancing the clock
+//! and changing the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +16,10 @@ use super::error::ControlError;
 use super::faults::Faults;
 use super::settle::{Settler, next_timer};
 
-/// The longest pause between two checks of a condition that no log entry announces.
+/// The longest pause between two checks while the test server waits for a condition that no log entry announces.
 const POLL: Duration = Duration::from_millis(10);
 
-/// The nodes of a test server and their shared hooks.
+/// The nodes of a test server, with the manual clock and the fault injector that they share.
 pub(super) struct Cluster {
     nodes: Vec<Node>,
     clock: ManualClock,
@@ -40,13 +41,14 @@ impl Cluster {
         self.clock.now()
     }
 
-    /// Waits for earlier operations to finish. Hold the guard while draining, advancing or changing the leader.
+    /// Waits for earlier control requests to finish. Hold the guard while waiting for work to finish, advancing the
+    /// clock or changing the leader.
     pub(super) async fn lock(&self, deadline: Instant) -> Result<MutexGuard<'_, ()>, ControlError> {
         let locked = tokio::time::timeout_at(deadline, self.operation.lock()).await;
         locked.map_err(|_| ControlError::Timeout("an earlier control request to finish".to_owned()))
     }
 
-    /// Returns the cluster's status, which is the body of every successful response.
+    /// Returns the test cluster's status, which is the body of every successful response of the control endpoint.
     pub(super) async fn status(&self, deadline: Instant) -> Result<Value, ControlError> {
         let (raft, now) = (self.leader(deadline).await?.raft(), self.now());
         let (next, workers, live) = raft.read(|core| (next_timer(core, now), core.workers().len(), core.live()));
@@ -61,7 +63,8 @@ impl Cluster {
         }))
     }
 
-    /// Waits until nothing more can happen at the current time. Returns the time of the next timer.
+    /// Waits until the cluster and its workers have done all work that is possible without advancing the clock. Returns
+    /// the time of the next timer.
     pub(super) async fn drain(
         &self,
         settler: &mut Settler,
@@ -87,7 +90,8 @@ impl Cluster {
         }
     }
 
-    /// Moves the clock from timer to timer until it reaches `target`, and drains at each stop.
+    /// Moves the test clock from timer to timer until it reaches `target`, and waits for the resulting work at each
+    /// stop.
     pub(super) async fn advance(
         &self,
         target: Timestamp,
@@ -99,7 +103,7 @@ impl Cluster {
             self.nodes.iter().for_each(Node::wake_scheduler);
         }
         self.clock.advance_to(target);
-        // Replicated time moves only with a log entry, and retention depends on it.
+        // The state machine's time moves only with a log entry, and retention depends on it.
         let raft = self.leader(deadline).await?.raft();
         raft.propose_directly(Command::Tick, deadline).await?;
         self.drain(settler, deadline).await.map(drop)

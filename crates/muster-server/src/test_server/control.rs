@@ -27,10 +27,12 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 const TIMEOUT_MAX: Duration = Duration::from_hours(1);
 const DEFAULT_PATIENCE: Duration = Duration::from_secs(5);
 const ADVANCE_MAX: Duration = Duration::from_hours(3_650 * 24);
-/// The times that the clock can show: from the start of the year 2000 to the start of 2200.
+/// The times that the test server's clock can show, in Unix milliseconds: from the start of the year 2000 to the start
+/// of 2200.
 const TIME_RANGE: std::ops::RangeInclusive<i64> = 946_684_800_000..=7_258_118_400_000;
 
-/// The body of `POST /drain` and `POST /advance`.
+/// The body of the test server's `POST /drain`, which waits for pending work, and `POST /advance`, which also moves the
+/// clock.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Wait {
@@ -48,7 +50,7 @@ struct LeaderChange {
     graceful: Option<bool>,
 }
 
-/// Serves the controls until the listener fails.
+/// Serves the test server's control endpoint until the listener fails.
 pub(super) async fn serve(listener: std::net::TcpListener, cluster: Cluster) -> std::io::Result<()> {
     let incoming = TcpIncoming::from(tokio::net::TcpListener::from_std(listener)?).with_nodelay(Some(true));
     let router = Router::new().fallback(respond).with_state(Arc::new(cluster));

@@ -1,9 +1,9 @@
-//! The errors of the control endpoint.
+//! The errors of the test server's control endpoint.
 
 use axum::http::StatusCode;
 use muster_raft::ProposeError;
 
-/// Why a control request failed.
+/// The reason why a request to the test server's control endpoint failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ControlError {
     #[error("{0}")]

@@ -17,7 +17,7 @@ use super::error::ControlError;
 
 const FAULTS_MAX: usize = 100;
 const TIMES_MAX: usize = 1_000;
-/// The longest name of a kind or step.
+/// The maximum length in bytes of the job kind or step name that a fault selects.
 const NAME_BYTES_MAX: usize = 128;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -28,7 +28,7 @@ enum FaultType {
     WorkerCrash,
 }
 
-/// The body of `POST /faults`.
+/// A fault that a test asks the test server to inject, which is the body of `POST /faults`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Fault {
@@ -70,7 +70,7 @@ impl Fault {
     }
 }
 
-/// An attempt that holds its job's lease.
+/// A running attempt, which still holds its job's lease, that an injected fault may affect.
 struct Attempt {
     job: JobId,
     kind: muster_core::Name,
@@ -92,14 +92,14 @@ impl Attempt {
     }
 }
 
-/// The armed faults of a test server.
+/// The faults that a test server is set to inject into workers' reports and steps.
 #[derive(Debug, Default)]
 pub(super) struct Faults(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
     faults: Vec<Fault>,
-    /// The attempts whose outcome must not be recorded.
+    /// The leases of the attempts whose outcome an injected fault discards, so that their jobs run again.
     discarded: HashSet<LeaseId>,
     /// For each worker that a fault has disconnected, by name, the number of sessions that it must have again.
     disconnected: HashMap<muster_core::Name, usize>,
@@ -107,7 +107,8 @@ struct State {
 }
 
 impl State {
-    /// Uses up the first matching fault. A fault affects each job at most once, so that the job can finish.
+    /// Returns the first fault that matches the attempt, and counts the job against the number of times that it may
+    /// trigger. A fault affects each job at most once, so that the job can finish.
     fn trigger(&mut self, r#type: FaultType, attempt: &Attempt, step: Option<&str>) -> Option<&Fault> {
         let fault = self.faults.iter_mut().find(|fault| {
             fault.r#type == r#type
@@ -120,7 +121,8 @@ impl State {
         Some(fault)
     }
 
-    /// Returns whether the attempt is discarded, either already or by a fault of this type.
+    /// Returns whether the attempt's outcome must be discarded, because of an earlier fault or because a fault of this
+    /// type triggers now.
     fn discards(&mut self, r#type: FaultType, attempt: &Attempt) -> bool {
         if !self.discarded.contains(&attempt.lease) && self.trigger(r#type, attempt, None).is_some() {
             self.discarded.insert(attempt.lease);
@@ -145,7 +147,8 @@ impl Faults {
         self.0.lock().faults.clear();
     }
 
-    /// Returns the `faults` field of the status.
+    /// Returns the configured faults and the jobs that they have affected, as the `faults` field of the test server's
+    /// status.
     pub(super) fn describe(&self) -> Value {
         let describe = |fault: &Fault| {
             let jobs: Vec<_> = fault.jobs.iter().map(JobId::to_string).collect();
@@ -154,7 +157,8 @@ impl Faults {
         self.0.lock().faults.iter().map(describe).collect()
     }
 
-    /// Records that a session is about to be ended, so that [`Self::awaits_reconnection`] waits for its successor.
+    /// Records that a fault is about to end a worker's session, so that [`Self::awaits_reconnection`] is true until the
+    /// worker has reconnected.
     pub(super) fn expect_reconnection(&self, raft: &Raft, session: SessionId) {
         let worker = raft.read(|core| {
             let row = core.session(session).filter(|view| !view.row.detached)?.row;
@@ -180,7 +184,8 @@ impl Faults {
 
     async fn inject(&self, raft: &Raft, command: &mut Command, deadline: Instant) -> Result<(), ProposeError> {
         if let Command::Notes { said_at, .. } = command {
-            // Notes are ordered by each node's clock, which does not advance here.
+            // Heartbeats and progress reports are ordered by the node's clock, which stands still on a test server, so
+            // make their timestamps increase.
             let mut state = self.0.lock();
             state.notes_at = (*said_at).max(state.notes_at + 1);
             *said_at = state.notes_at;
@@ -270,7 +275,8 @@ impl Faults {
         })
     }
 
-    /// If the worker crashes after this step, returns whether the step is stored first.
+    /// Triggers a worker crash if one is configured for this step of the attempt. Returns whether the step's result is
+    /// stored before the crash, or `None` if there is no crash.
     fn crashes(&self, attempt: &Attempt, step: &str) -> Option<bool> {
         let mut state = self.0.lock();
         let fault = state.trigger(FaultType::WorkerCrash, attempt, Some(step))?;

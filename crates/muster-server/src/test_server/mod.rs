@@ -32,9 +32,9 @@ use crate::{Error, LogFormat, ServerConfig, logs};
 
 const NODES: u64 = 3;
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often the server checks whether its parent process has exited.
+/// How often the test server checks whether its parent process has exited.
 const PARENT_POLL: Duration = Duration::from_millis(100);
-/// The number of attempts to remove the data directory. Nodes can create files while it is being removed.
+/// The number of attempts to remove the test server's data directory. Nodes can create files while it is being removed.
 const REMOVE_ATTEMPTS: usize = 10;
 
 /// The arguments of `muster test-server`.

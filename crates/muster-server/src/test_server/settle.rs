@@ -1,4 +1,4 @@
-//! Decides whether the cluster has finished everything that it can do at the current time.
+//! Decides whether a test server's cluster has finished all work that is possible without advancing its clock.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -8,12 +8,14 @@ use tokio::time::Instant;
 
 use super::faults::Faults;
 
-/// The minimum time that a call waits for a worker to connect or to request an available job.
+/// The minimum time that a test server's `drain` or `advance` call waits for a worker to connect or to request an
+/// available job.
 const WORKER_WAIT_MIN: Duration = Duration::from_secs(5);
-/// How far ahead to search for the time at which a rate-limited redrive can continue.
+/// How far ahead, in milliseconds, the test server searches for the time at which a rate-limited bulk redrive can
+/// continue.
 const REDRIVE_HORIZON: u64 = 366 * 86_400_000;
 
-/// A condition that a drain waits for.
+/// Unfinished work that the test server waits for before its `drain` or `advance` call continues.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Pending {
     Timer,
@@ -26,7 +28,7 @@ pub(super) enum Pending {
     /// Fewer workers are connected than the caller expects.
     Workers,
     Reconnection,
-    /// A worker has neither announced its free slots nor fetched the available jobs.
+    /// A worker with no running jobs has not yet announced its free slots or fetched the available jobs.
     Slots {
         worker: Name,
         session: SessionId,
@@ -46,14 +48,15 @@ impl std::fmt::Display for Pending {
     }
 }
 
-/// The state of one `drain` or `advance` call.
+/// Tracks the unfinished work that one `drain` or `advance` call to the test server waits for, and how long it has
+/// waited.
 pub(super) struct Settler {
-    /// The number of workers to wait for while a job is available.
+    /// The number of connected workers that the call waits for while a job is available.
     workers: usize,
     patience: Duration,
-    /// Whether the call stops waiting for an attempt after `patience`.
+    /// Whether the call stops waiting for a running attempt once it has waited for `patience`.
     leaves_attempts_running: bool,
-    /// The time since which each item has been pending without interruption.
+    /// The time since which each piece of unfinished work has been pending without interruption.
     since: HashMap<Pending, Instant>,
 }
 
@@ -67,7 +70,8 @@ impl Settler {
         }
     }
 
-    /// Returns an item that the call still has to wait for, if there is one.
+    /// Returns a piece of unfinished work that the test server's call still has to wait for, or `None` if the cluster
+    /// is idle or the waits have timed out.
     pub(super) fn blocker(&mut self, core: &Core, now: Timestamp, faults: &Faults) -> Option<Pending> {
         let (pending, at) = (self.pending(core, now, faults), Instant::now());
         let current: HashSet<_> = pending.iter().collect();

@@ -182,7 +182,7 @@ pub fn job(kind: &str, payload: &str) -> v1::JobSpec {
     }
 }
 
-/// A minimal worker that sends and receives raw frames.
+/// A minimal test worker that sends and receives the protobuf frames of the worker protocol directly.
 pub struct Worker {
     frames: mpsc::Sender<v1::WorkRequest>,
     pub responses: Streaming<v1::WorkResponse>,
@@ -235,7 +235,7 @@ impl Worker {
         }
     }
 
-    /// Waits for the next acknowledgement of a report.
+    /// Waits for the node's next acknowledgement of an attempt's reported outcome.
     pub async fn ack(&mut self) -> v1::ReportAck {
         loop {
             if !self.received.acks.is_empty() {

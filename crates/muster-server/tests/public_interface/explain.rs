@@ -1,4 +1,4 @@
-//! Tests of job explanations.
+//! Tests of `ExplainJob`, which reports why a job is not running.
 
 use muster_proto::v1;
 use muster_proto::v1::JobState;

@@ -1,4 +1,4 @@
-//! Tests of kinds, priorities and unroutable jobs.
+//! Tests of pausing job kinds, changing job priorities and setting a tenant's priority order.
 
 use muster_proto::v1;
 use muster_proto::v1::kind_service_client::KindServiceClient;
@@ -140,7 +140,8 @@ async fn set_priority_changes_jobs_and_rejects_invalid_requests() {
     cluster.stop().await;
 }
 
-/// If the outcome of a call is unknown, clients retry it with the same request id.
+/// Checks that `SetPriority` is safe to retry with the same request id, as clients do if the outcome of a call is
+/// unknown.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_priority_can_be_retried_after_matching_jobs_change() {
     let cluster = Cluster::start().await;

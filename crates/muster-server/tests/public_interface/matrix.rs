@@ -20,7 +20,8 @@ use tonic_types::StatusExt;
 use crate::cluster::{Cluster, TIMEOUT, Worker, hello, job};
 use crate::identities::{as_tenant, create_key, grant};
 
-/// A marker that appears in all of the other tenant's data and in no request.
+/// A string that appears in all data of the tenant `docs` and in no request, so that a response that contains it
+/// reveals a leak between tenants.
 const MARKER: &str = "xyzzy";
 const ABSENT: &str = "01900000-0000-7000-8000-000000000001";
 
@@ -60,7 +61,7 @@ impl Decoder for Raw {
     }
 }
 
-/// The request message types, by RPC path.
+/// The protobuf request type of each RPC, used to generate a request for any RPC.
 struct Requests {
     messages: BTreeMap<String, DescriptorProto>,
     calls: BTreeMap<String, String>,
@@ -167,8 +168,8 @@ fn leaks_marker(response: &Result<Vec<u8>, Status>) -> bool {
     }
 }
 
-/// Creates one object of every type in the other tenant. Returns the id of its running job, and the worker that runs
-/// it.
+/// Creates one object of every type in the tenant `docs`, which callers from other tenants must not see. Returns the id
+/// of its running job, and the worker that runs it.
 async fn populate(cluster: &Cluster, admin: &str) -> (String, Worker) {
     for name in ["shop", "docs"] {
         let tenant = v1::Tenant {
@@ -236,8 +237,8 @@ async fn populate(cluster: &Cluster, admin: &str) -> (String, Worker) {
     (id, worker)
 }
 
-/// Creates the other tenant's schedule, event rule, batch and workflow, with the name and id that the generated
-/// requests use.
+/// Creates a schedule, an event rule, a batch and a workflow in the tenant `docs`, with the name and id that the
+/// generated requests use.
 async fn populate_sources(cluster: &Cluster, admin: &str, id: &str) {
     let made = || Some(job(MARKER, MARKER));
     let schedule = v1::Schedule {
@@ -286,7 +287,8 @@ async fn populate_sources(cluster: &Cluster, admin: &str, id: &str) {
     }
 }
 
-/// Returns the other tenant's data as an administrator sees it.
+/// Returns the data of the tenant `docs` as an administrator sees it, so that the test can check that it has not
+/// changed.
 async fn state(cluster: &Cluster, admin: &str, id: &str) -> Vec<Vec<u8>> {
     // Get one batch rather than listing them, because roles that apply to all tenants open further batches.
     let batch = v1::GetBatchRequest { id: id.to_owned() }.encode_to_vec();
@@ -316,7 +318,7 @@ async fn state(cluster: &Cluster, admin: &str, id: &str) -> Vec<Vec<u8>> {
 }
 
 /// Returns the expected error reason for a call that requires `right`, made for `tenant` with a role that applies only
-/// in `shop`.
+/// in the tenant `shop`. `has` is whether the role includes the right.
 fn expected(right: v1::Right, has: bool, tenant: &str) -> Option<&'static str> {
     use v1::Right::{Find, ManageCluster, ManageTenants, ReadCluster};
     match right {
@@ -336,7 +338,8 @@ const ACCESS_ERRORS: [&str; 5] = [
     "KEY_EXPIRED",
 ];
 
-/// Tests one RPC with a role in `shop`: in `shop`, in another tenant, and with references to another tenant's objects.
+/// Tests one RPC with a role that applies only in the tenant `shop`: called for `shop`, for another tenant, and with
+/// references to another tenant's objects.
 async fn check_single_tenant_role(
     channel: &Channel,
     requests: &Requests,
@@ -376,7 +379,7 @@ async fn check_single_tenant_role(
     );
 }
 
-/// Tests every RPC with one role.
+/// Checks that every RPC grants or denies access to one role as declared.
 async fn check_role(channel: Channel, role: Role, key: Option<String>, key_for_all: String, foreign: String) {
     let requests = Requests::read();
     for (path, right) in muster_proto::rights() {

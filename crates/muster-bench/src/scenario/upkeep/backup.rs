@@ -13,9 +13,9 @@ use crate::report::Operation;
 use crate::scenario::Bench;
 
 const REPETITIONS: usize = 3;
-/// The rate of the background load, in calls per second.
+/// The rate of the enqueue load that runs before, during and after each backup, in calls per second.
 const RATE: u32 = 500;
-/// The length of the baseline periods before and after each backup.
+/// How long enqueue latency is measured before and after each backup, as a baseline.
 const BASELINE_PERIOD: Duration = Duration::from_secs(10);
 const MIB: f64 = 1_048_576.0;
 
@@ -95,7 +95,7 @@ pub(crate) async fn run(bench: &mut Bench, cluster: Option<&mut Cluster>) -> Res
     Ok(vec![took, size, sent, before, during, after, verify, restore, serve])
 }
 
-/// Runs a command of the nodes' binary, and returns its duration in seconds.
+/// Runs a `muster` command with the configuration file `config`, and returns its duration in seconds.
 async fn muster(cluster: &Cluster, arguments: &[&str], config: &std::path::Path) -> Result<f64> {
     let started = Instant::now();
     let output = Command::new(cluster.server())

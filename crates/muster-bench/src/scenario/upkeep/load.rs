@@ -14,7 +14,8 @@ use crate::measure::{Quantiles, Times};
 
 type Calls = Arc<Mutex<Vec<(Instant, Option<Duration>)>>>;
 
-/// A load that runs in the background.
+/// A background task that enqueues jobs at a fixed rate and records each call's latency, to show how a backup or
+/// snapshot affects clients.
 pub(crate) struct Load {
     calls: Calls,
     stop: oneshot::Sender<()>,
@@ -48,12 +49,14 @@ impl Load {
         Ok(Self { calls, stop, task })
     }
 
-    /// Returns the latency quantiles and the failure count of the calls that were due between `from` and `to`.
+    /// Returns the latency quantiles and the failure count of the enqueue calls that were scheduled to start between
+    /// `from` and `to`.
     pub(crate) fn between(&self, from: Instant, to: Instant) -> Result<(Option<Quantiles>, u64)> {
         self.matching(|due| (from..to).contains(&due))
     }
 
-    /// Returns the latency quantiles and the failure count of the calls whose due time satisfies `chosen`.
+    /// Returns the latency quantiles and the failure count of the enqueue calls whose scheduled start time satisfies
+    /// `chosen`.
     pub(crate) fn matching(&self, chosen: impl Fn(Instant) -> bool) -> Result<(Option<Quantiles>, u64)> {
         let mut times = Times::new()?;
         let mut failed = 0;

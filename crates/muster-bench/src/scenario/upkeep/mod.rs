@@ -22,8 +22,8 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_mins(5);
 const BATCH: u64 = 1_000;
 const FILL_CALLERS: u64 = 8;
 
-/// Returns the configuration tables that these scenarios need: backups, and a short log so that purges and snapshots
-/// occur.
+/// Returns the TOML configuration for the restart, snapshot and backup scenarios: a backup location, and a short Raft
+/// log so that purges and snapshots occur.
 pub(crate) fn config_tables(dir: &std::path::Path) -> String {
     format!(
         "\n[raft]\nlog_keep_bytes = \"16MiB\"\n\n[backup]\nurl = '{}'\nunsigned = true\ninterval = \"0s\"\n",
@@ -69,7 +69,7 @@ impl Bench {
     }
 }
 
-/// Returns the spawned cluster, or an error if there is none or it has fewer than three nodes.
+/// Returns the cluster that `--spawn` started, or an error if there is none or it has fewer than three nodes.
 pub(crate) fn require_spawned(cluster: Option<&mut Cluster>) -> Result<&mut Cluster> {
     let Some(cluster) = cluster else {
         bail!("this scenario kills nodes, so it requires --spawn")

@@ -13,18 +13,19 @@ use crate::report::Operation;
 use crate::scenario::{Bench, bar};
 
 const REPETITIONS: usize = 3;
-/// The rate of the background load, in calls per second.
+/// The rate of the enqueue load that runs while a snapshot is transferred, in calls per second.
 const RATE: u32 = 500;
-/// The length of one measurement period, such as the baseline before a snapshot.
+/// The length of one period over which enqueue latency is measured, such as the baseline before a snapshot.
 const PERIOD: Duration = Duration::from_secs(10);
-/// The number of periods in which calls near a purge are compared with all other calls.
+/// The number of measurement periods in which enqueue latency around Raft log purges is compared with the latency at
+/// other times.
 const PERIODS: u32 = 18;
-/// A call counts as near a purge if it was due between this long before the purge started and this long after it
-/// finished.
+/// The time before and after a Raft log purge in which an enqueue call counts as affected by the purge.
 const PURGE_MARGIN: Duration = Duration::from_millis(500);
 /// The message that a node logs after it has built a snapshot and purged its log.
 const PURGED: &str = "purged the log";
-/// The number of jobs by which a node falls behind. They produce more log than the nodes retain.
+/// The number of jobs to enqueue while a follower is down. They produce more log than the nodes retain, so the follower
+/// needs a snapshot.
 const BEHIND: u64 = 150_000;
 
 /// The start and end of a time interval.
@@ -124,8 +125,8 @@ async fn purge(bench: &Bench, cluster: &Cluster) -> Result<Vec<Operation>> {
     Ok(vec![near_purge, others, part])
 }
 
-/// Returns the start and end of each purge that finished after `anchor`, which gives one point in time on both the
-/// monotonic and the wall clock.
+/// Reads from the nodes' log output the start and end of each Raft log purge that finished after `anchor`, which gives
+/// one point in time on both the monotonic and the wall clock.
 fn purge_windows(cluster: &Cluster, anchor: (Instant, Timestamp)) -> Result<Vec<Window>> {
     let mut windows = Vec::new();
     for node in 0..cluster.addresses.len() {
