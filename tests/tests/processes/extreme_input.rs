@@ -105,7 +105,7 @@ async fn audit_calls_accept_the_largest_record_number() {
     let largest = u64::MAX.to_string();
     let request = json!({ "after": largest, "oldestFirst": true });
     let listed = call_json(&address, "AuditService/ListAudit", request).await;
-    assert_eq!(listed["records"], json!([]), "{listed}");
+    assert_eq!(listed, json!({}));
     let request = json!({ "number": largest, "hash": "ab".repeat(32) });
     let verified = call_json(&address, "AuditService/VerifyAudit", request).await;
     let fault = verified["fault"].as_str().unwrap_or_default();
