@@ -39,10 +39,10 @@ def arrived(sent, received, route):
     if isinstance(sent, list):
         same_length = isinstance(received, list) and len(sent) == len(received)
         return same_length and all(arrived(*pair, route) for pair in zip(sent, received, strict=True))
-    if "rust" in route and type(sent) is int and not -(2**63) <= sent < 2**64:
-        return type(received) in (int, float) and float(sent) == float(received)
     if "typescript" in route and isinstance(sent, float) and sent.is_integer() and abs(sent) < 1e21:
         sent = int(Decimal(repr(sent)))
+    if "rust" in route and type(sent) is int and not -(2**63) <= sent < 2**64:
+        return type(received) in (int, float) and float(sent) == float(received)
     # Unlike ==, this distinguishes 1, 1.0 and True, and 0.0 from -0.0.
     return repr(sent) == repr(received)
 
