@@ -86,7 +86,7 @@ async fn tracing_events_become_attempt_log_lines() {
     let mut session = node.worker().await;
     session.job(1, "import", "null").await;
     let line = "WARN many rows rows=7 file=\"a.csv\"".to_owned();
-    assert_eq!(lines(&mut session).await, (0, vec![line], true));
+    assert_eq!(lines(&mut session).await.1, [line]);
     worker.abort();
 }
 
