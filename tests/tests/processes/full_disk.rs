@@ -121,17 +121,17 @@ async fn majority_with_full_disks_rejects_writes_serves_reads_and_recovers() {
         }
         let leader = fixture.cluster.leader().await;
         let mut full = fixture.cluster.ids();
-        match round {
-            0 => full.retain(|id| *id != leader),
-            1 => {
-                full.retain(|id| *id != leader);
-                full.pop();
-                full.push(leader);
-            }
-            _ => {}
+        full.retain(|id| *id != leader);
+        if round == 1 {
+            full.pop();
         }
-        fixture.fill(&full);
+        // The leader's disk fills last. Otherwise it could transfer leadership just as the majority fills up, and a
+        // new leader serves no reads until it has committed an entry.
+        if round > 0 {
+            full.push(leader);
+        }
         for id in &full {
+            fixture.fill(&[*id]);
             fixture.wait_for_disk_state(*id, "out").await;
         }
         let rejection = eventually("a refusal that says why", LONG, || async {
