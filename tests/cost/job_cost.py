@@ -1,7 +1,7 @@
 """Counts the instructions, allocations and log bytes that a job costs, and compares them with `baseline.json`.
 
 Real nodes run under Valgrind's Callgrind, so the counts cover the whole server and hardly depend on the speed of the
-machine. The counts of a cluster that runs no jobs are subtracted.
+machine. The counts of a cluster that is idle for the same time are subtracted, which removes startup and timers.
 """
 
 import argparse
@@ -13,7 +13,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 Counts = dict[str, int]
@@ -31,6 +31,7 @@ ALLOCATOR_CALLS = re.compile(
     r"^cfn=(?:malloc|calloc|realloc|mallocx|rallocx|posix_memalign|aligned_alloc)\ncalls=(\d+)", re.MULTILINE
 )
 # Valgrind slows a node down about fifty times, which must cause no elections, rejections or extra flushes.
+# The only checkpoint is the one at shutdown. Otherwise a slower machine would write each job's row more often.
 SETTINGS = """
 [raft]
 heartbeat = "1s"
@@ -40,6 +41,10 @@ lag_max = "1m"
 
 [store]
 flush_interval = "1h"
+
+[server.checkpoint]
+pause_min = "1h"
+pause_max = "1h"
 """
 
 
@@ -88,20 +93,28 @@ def wait_until_ready(probe: list[str], processes: list[subprocess.Popen[bytes]],
             sys.exit(f"error: the cluster did not start:\n{log.read_text()[-2000:]}")
 
 
-def count(muster: Path, nodes: int, jobs: int, workload: list[str]) -> Counts:
-    """Returns the totals of one cluster's lifetime."""
+def count(muster: Path, nodes: int, load: Callable[[list[str]], object]) -> tuple[Counts, float]:
+    """Returns the totals of one cluster's lifetime, and how many seconds `load` took."""
     with tempfile.TemporaryDirectory(prefix="muster-cost-") as directory:
         work = Path(directory)
         with profiled_cluster(muster, work, nodes) as client:
-            if jobs:
-                run(muster, "bench", *client, "--jobs", str(jobs), "--seconds", str(TIMEOUT_SECONDS), *workload)
+            start = time.monotonic()
+            load(client)
+            seconds = time.monotonic() - start
         profiles = "".join(path.read_text() for path in work.glob("callgrind.out.*"))
         entries = run(muster, "log", "dump", "--data", work / "node-1", "--output", "json").splitlines()
     return {
         "instructions": sum(map(int, re.findall(r"^totals: (\d+)", profiles, re.MULTILINE))),
         "allocations": sum(map(int, ALLOCATOR_CALLS.findall(profiles))),
         "log bytes": sum(json.loads(entry)["bytes"] for entry in entries),
-    }
+    }, seconds
+
+
+def cost_per_job(muster: Path, nodes: int, jobs: int, workload: list[str]) -> Counts:
+    limits = ["--jobs", str(jobs), "--seconds", str(TIMEOUT_SECONDS)]
+    busy, seconds = count(muster, nodes, lambda client: run(muster, "bench", *client, *limits, *workload))
+    idle, _ = count(muster, nodes, lambda _: time.sleep(seconds))
+    return {metric: round((busy[metric] - idle[metric]) / jobs) for metric in busy}
 
 
 def measure(binary: Path) -> dict[str, Counts]:
@@ -110,11 +123,7 @@ def measure(binary: Path) -> dict[str, Counts]:
         # Valgrind reads debug information slowly, and needs only the symbols.
         muster = Path(directory, "muster")
         run("strip", "--strip-debug", "-o", muster, binary)
-        measured = {}
-        for name, (nodes, jobs, args) in WORKLOADS.items():
-            idle, busy = count(muster, nodes, 0, []), count(muster, nodes, jobs, args)
-            measured[name] = {metric: round((busy[metric] - idle[metric]) / jobs) for metric in busy}
-        return measured
+        return {name: cost_per_job(muster, *workload) for name, workload in WORKLOADS.items()}
 
 
 def compare(measured: dict[str, Counts], baseline: dict[str, Counts]) -> bool:
