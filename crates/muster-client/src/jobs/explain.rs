@@ -53,7 +53,8 @@ pub enum WaitReason {
     NotDue {
         /// Time at which the job becomes due.
         at: Option<SystemTime>,
-        /// True if the job is waiting for a retry backoff rather than for a delay that was requested at enqueue.
+        /// True if the job is waiting to be retried after a failed attempt. False for any other delay, such as one
+        /// requested at enqueue or by a handler that snoozed the job.
         backoff: bool,
     },
     /// An earlier job with the same ordering key has not finished.

@@ -105,8 +105,9 @@ impl Core {
         number.map_or(0, |number| self.jobs[number].lease_ends())
     }
 
-    /// Returns whether the session is detached: it holds the leases of a polling worker and has no connection. Commands
-    /// that close or lose a session have no effect on a detached one, so its leases remain valid.
+    /// Returns whether the session is detached: it holds the leases of a polling worker and has no connection.
+    /// `CloseSession`, `LoseSession` and `LoseWithNode` have no effect on a detached session, so its leases remain
+    /// valid. `LoseWorker` does not make this check.
     pub(crate) fn is_detached(&self, session: SessionId) -> bool {
         let number = self.session_of.get(&session);
         number.is_some_and(|number| self.sessions[*number].row.detached)

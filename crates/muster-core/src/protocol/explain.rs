@@ -284,7 +284,8 @@ pub struct WorkerMatch {
     pub running: u64,
     /// The total number of free slots in the sessions that accept the job.
     pub free: u64,
-    /// The largest number of free slots in any one session that accepts the job.
+    /// The largest number of free slots in any one session that accepts the job, excluding sessions that are reserving
+    /// their slots for a multi-slot job.
     pub most_free: u64,
     /// The number of workers that meet every requirement of the job, but whose build a rollout excludes. They are not
     /// counted in `accept`.

@@ -119,7 +119,8 @@ pub struct LimiterView {
     /// Whether the concurrency limit has been reached, so that the next start must wait for a running job to finish.
     pub full: bool,
     /// The estimated time at which the first running job finishes and frees capacity, based on mean run times; 0 if the
-    /// concurrency limit has not been reached or a kind's run time is not known yet.
+    /// concurrency limit has not been reached, a kind's run time is not known yet, or more than 2,000 jobs are running
+    /// in the cluster.
     pub ends_about: Timestamp,
     /// Whether the queue or kind is paused.
     pub paused: bool,

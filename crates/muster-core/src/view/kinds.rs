@@ -12,7 +12,7 @@ use crate::tenants::limit::LimitLevel;
 
 impl Core {
     /// Returns up to `limit` of a tenant's job kinds in order of name, starting after `after`. A kind is listed if it
-    /// has settings, live jobs or a known mean run time.
+    /// is paused, or has default job options, live jobs or a known mean run time.
     pub fn kinds(&self, tenant: TenantId, after: &str, limit: usize) -> Vec<KindView> {
         let Some(state) = self.tenant_by_id(tenant) else {
             return Vec::new();
