@@ -87,7 +87,7 @@ pub const NOTE_BYTES_MAX: usize = 1_024;
 pub const RATE_PERIOD_DEFAULT: Millis = 1_000;
 /// Maximum number of unanswered request messages on one enqueue stream.
 pub const STREAM_FRAMES_MAX: usize = 64;
-/// Maximum size of a message of the public API, in bytes. It exceeds [`JOBS_BYTES_MAX`] to allow for names and framing.
+/// Maximum size of a message of the public API, in bytes. It exceeds `JOBS_BYTES_MAX` to allow for names and framing.
 pub const MESSAGE_BYTES_MAX: usize = 20 << 20;
 /// Maximum time that `WaitJob` waits.
 pub const WAIT_MAX: Duration = Duration::from_mins(10);

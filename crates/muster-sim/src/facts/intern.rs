@@ -8,7 +8,7 @@ use std::hash::{BuildHasherDefault, Hash, Hasher};
 #[derive(Default)]
 pub struct FoldHasher(u64);
 
-/// The hasher builder for the checkers' hash maps and sets, which uses [`FoldHasher`].
+/// The hasher builder for the checkers' hash maps and sets, which uses `FoldHasher`.
 pub type Fast = BuildHasherDefault<FoldHasher>;
 
 impl FoldHasher {
