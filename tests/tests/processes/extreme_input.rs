@@ -112,12 +112,13 @@ async fn audit_calls_accept_the_largest_record_number() {
     assert!(fault.contains("does not match the last record"), "{verified}");
 }
 
-/// Sends raw bytes as the body of a gRPC call, and returns the response headers.
+/// Sends raw bytes as the body of a gRPC call, and returns the response headers. It uses HTTP/1.1, because curl can
+/// discard an HTTP/2 response that arrives before it has sent the whole request.
 async fn grpc_headers(address: &str, rpc: &str, body: &[u8]) -> String {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, body).unwrap();
     let output = tokio::process::Command::new("curl")
-        .args(["-sS", "-m", "90", "-i", "--http2-prior-knowledge"])
+        .args(["-sS", "-m", "90", "-i", "--http1.1"])
         .args(["-H", "content-type: application/grpc", "--data-binary"])
         .arg(format!("@{}", file.path().display()))
         .arg(format!("{address}/muster.v1.{rpc}"))
