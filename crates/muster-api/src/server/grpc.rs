@@ -42,12 +42,13 @@ struct Routes {
     handlers: Vec<(String, Handler)>,
 }
 
-/// Adds all services of `muster.v1` to a router. `arriving` and `patience` limit partially received requests; see [`Metered`].
+/// Adds all services of `muster.v1` to a router. `arriving` and `receive_timeout` limit partially received requests;
+/// see [`Metered`].
 pub(super) fn add_to(
     mut router: axum::Router,
     service: &Arc<Service>,
     arriving: &Permits,
-    patience: Duration,
+    receive_timeout: Duration,
 ) -> axum::Router {
     for (name, mut handlers) in handlers_by_service() {
         handlers.sort_by_key(|(_, handler)| matches!(handler, Handler::Encoded(_)));
@@ -56,7 +57,7 @@ pub(super) fn add_to(
         let server = service_fn(move |request| routes.call(request));
         let path = format!("/{name}/{{*rest}}");
         let adapt = |request: http::Request<axum::body::Body>| request.map(Body::new);
-        let server = Metered::new(server, arriving.clone(), patience);
+        let server = Metered::new(server, arriving.clone(), receive_timeout);
         router = router.route_service(&path, WithReasons(server).map_request(adapt));
     }
     router
