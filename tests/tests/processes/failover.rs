@@ -435,6 +435,10 @@ async fn node_behind_purged_log_receives_snapshot() {
         running.iter().all(purged).then_some(())
     })
     .await;
+    // A node logs a purge before writing it to disk. This entry is written after the purge, and commits only when both
+    // running nodes have synced it.
+    let synced = client.enqueue_raw(job("late"), Enqueue::new()).await.unwrap();
+    ids.insert(synced.id.to_string());
     // The leader may still have cached the entries that it read for the stopped node. After a restart, it has only its
     // purged log.
     cluster.kill(leader);

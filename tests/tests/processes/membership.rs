@@ -600,9 +600,13 @@ async fn a_node_joins_after_the_log_was_purged() {
         cluster.ids().iter().all(purged).then_some(())
     })
     .await;
-    // Restart all nodes so that they have only the entries that are on disk.
-    cluster.kill_all();
-    cluster.start_all();
+    // Restart all nodes so that they have only the entries that are on disk. A node logs a purge before writing it to
+    // disk, so SIGKILL could undo the purge, whereas a clean shutdown completes it.
+    for id in cluster.ids() {
+        assert_eq!(cluster.terminate(id).await, Some(0), "{}", cluster.log(id));
+        cluster.start_node(id);
+        cluster.agree().await;
+    }
     cluster.leader().await;
     add(&mut cluster, 4).await;
     cluster.agree().await;
