@@ -103,10 +103,21 @@ impl Cluster {
         Self::start_with("").await
     }
 
-    /// Starts three nodes with the TOML text `tables` appended to `cluster.toml`, and waits until they have a leader.
+    /// Starts three nodes with the TOML text `tables` appended to `cluster.toml`, and waits until they have a leader
+    /// and have activated their initial feature level.
     pub async fn start_with(tables: &str) -> Self {
         let mut cluster = Self::prepare(tables);
         cluster.start_all();
+        // The first leader raises the level in the background, so a test could otherwise kill it before it has done so.
+        eventually(
+            "all nodes activate the initial feature level",
+            START_TIMEOUT,
+            || async {
+                let activated = |id: &u64| cluster.log(*id).contains("feature level activated");
+                cluster.ids().iter().all(activated).then_some(())
+            },
+        )
+        .await;
         cluster.leader().await;
         cluster
     }
