@@ -94,7 +94,7 @@ pub fn assert_same(found: &[(String, JobState)], ids: &BTreeSet<String>) {
     let unexpected: Vec<_> = seen.difference(ids).take(3).collect();
     assert!(
         lost.is_empty() && unexpected.is_empty() && found.len() == ids.len(),
-        "{} acknowledged, {} listed, {} of them different; missing e.g. {lost:?}, not asked for e.g. {unexpected:?}",
+        "{} acknowledged, {} listed, {} distinct; missing e.g. {lost:?}, unexpected e.g. {unexpected:?}",
         ids.len(),
         found.len(),
         seen.len()

@@ -98,7 +98,7 @@ impl Links {
         let took = (steady.elapsed() >= STEADY_PERIOD).then(|| steady - since);
         self.net.heal();
         eventually(
-            "acknowledgements after the links are whole",
+            "acknowledgements after the links are healed",
             RECOVERY_TIMEOUT,
             || async {
                 let last = self.began + Duration::from_millis(self.last.load(Ordering::Relaxed));

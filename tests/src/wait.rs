@@ -23,7 +23,7 @@ where
 
 /// Waits until `count` jobs of the client's tenant have finished.
 pub async fn wait_for_finished_jobs(client: &Client, count: usize) {
-    eventually("all jobs end", Duration::from_secs(40), || async {
+    eventually("all jobs finish", Duration::from_secs(40), || async {
         let tenants = client.tenants().await.ok()?;
         let tenant = tenants.iter().find(|tenant| tenant.name == client.tenant())?;
         let totals = &tenant.totals;

@@ -51,7 +51,7 @@ impl RawWorker {
         let hello = v1::WorkRequest {
             frame: Some(Request::Hello(hello)),
         };
-        outgoing.send(hello).await.expect("room for a frame");
+        outgoing.send(hello).await.expect("capacity for a frame");
         let mut request = tonic::Request::new(ReceiverStream::new(frames));
         if tenant != "*" {
             let tenant = MetadataValue::try_from(tenant).expect("a name");

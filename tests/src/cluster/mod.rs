@@ -421,7 +421,7 @@ impl Cluster {
     pub async fn terminate(&mut self, id: u64) -> Option<i32> {
         self.signal(id, "TERM");
         let mut child = self.process_mut(id).child.take().expect("the node runs");
-        let status = eventually("a node ends after SIGTERM", START_TIMEOUT, || {
+        let status = eventually("the node exits after SIGTERM", START_TIMEOUT, || {
             let ended = child.try_wait().expect("a child of ours");
             async move { ended }
         });
@@ -464,7 +464,7 @@ impl Cluster {
             .kill_on_drop(true);
         let output = tokio::time::timeout(START_TIMEOUT, command.output()).await;
         let output = output
-            .expect("a node that cannot start ends")
+            .expect("a node that cannot start exits")
             .expect("the muster binary starts");
         Exit {
             code: output.status.code(),

@@ -66,7 +66,7 @@ impl Cluster {
 
     /// Waits up to `limit` until a node exits on its own, and returns its exit code and log output.
     pub async fn exit_within(&mut self, id: u64, limit: Duration) -> Exit {
-        let what = format!("node {id} ends");
+        let what = format!("node {id} exits");
         let status = eventually(&what, limit, || {
             let ended = self.ended(id);
             async move { ended }

@@ -46,7 +46,7 @@ async fn retry_does_not_undo_later_change_by_another_client() {
     let other = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
     let mut service = QueueServiceClient::connect(cluster.address(other)).await.unwrap();
     service.pause_queue(request(first, pause("mail"))).await.unwrap();
-    assert!(!is_paused(&cluster, "mail").await, "the repeat undid the resume");
+    assert!(!is_paused(&cluster, "mail").await, "the retry undid the resume");
     // A request id cannot be reused for a different request.
     let rejected = service.pause_queue(request(first, pause("news"))).await.unwrap_err();
     assert_eq!(rejected.code(), Code::AlreadyExists, "{rejected}");

@@ -76,7 +76,7 @@ async fn divergent_node_exits_and_can_be_rebuilt() {
         cluster.terminate(victim).await;
         corrupt(&cluster.data(victim));
         cluster.start_node(victim);
-        let code = eventually("the node ends", LONG, || {
+        let code = eventually("the node exits", LONG, || {
             let ended = cluster.ended(victim);
             async move { ended.map(|status| status.code()) }
         })
@@ -134,7 +134,7 @@ async fn divergence_without_majority_is_logged_and_stops_no_node() {
     cluster.start_node(victim);
     let leader = cluster.leader().await;
     for id in [victim, leader] {
-        eventually("it is told", LONG, || async {
+        eventually("the node logs the divergence", LONG, || async {
             cluster.log(id).contains("no majority agrees on either").then_some(())
         })
         .await;
@@ -145,7 +145,7 @@ async fn divergence_without_majority_is_logged_and_stops_no_node() {
     }
     // The third node completes a majority, which identifies the divergent node.
     cluster.start_node(third);
-    eventually("the wrong one ends", LONG, || {
+    eventually("the divergent node exits", LONG, || {
         let ended = cluster.ended(victim);
         async move { ended }
     })

@@ -85,7 +85,7 @@ impl Load {
 
     async fn wait_for_more(&self, jobs: usize) {
         let until = self.count.load(Ordering::Relaxed) + jobs;
-        eventually("the load goes on", LONG, || async {
+        eventually("more enqueues are acknowledged", LONG, || async {
             (self.count.load(Ordering::Relaxed) >= until).then_some(())
         })
         .await;
@@ -184,7 +184,7 @@ async fn restore_reproduces_exact_cluster_state() {
     let leader = old.leader().await;
     // Kill the leader while it is creating a backup.
     let backup_process = create(&old, leader);
-    eventually("the backup has begun", LONG, || async {
+    eventually("the backup has started", LONG, || async {
         let running = old.log(leader).contains("backup completed") || running(dir.path());
         running.then_some(())
     })
@@ -250,7 +250,7 @@ async fn restore_reproduces_exact_cluster_state() {
     let client = new.client().await;
     let found = states(&client).await;
     let seen: BTreeSet<_> = found.iter().map(|(id, _)| id.clone()).collect();
-    assert_eq!(seen, ids, "all that was acknowledged, and nothing else");
+    assert_eq!(seen, ids, "exactly the acknowledged jobs are restored");
     let again = client.get(held.id).await.unwrap();
     assert_eq!(
         (again.state, again.attempts, again.crashes),
@@ -339,12 +339,12 @@ async fn client_disconnect_aborts_backup() {
             .unwrap();
     }
     let mut backup_process = create(&cluster, leader);
-    eventually("the backup has begun", LONG, || async {
+    eventually("the backup has started", LONG, || async {
         running(dir.path()).then_some(())
     })
     .await;
     backup_process.kill().await.unwrap();
-    eventually("the backup is given up", LONG, || async {
+    eventually("the backup is aborted", LONG, || async {
         (!running(dir.path())).then_some(())
     })
     .await;
@@ -516,7 +516,7 @@ async fn backup_and_restore_work_with_s3() {
     // If the object store is unreachable, the node reports the error and continues to serve.
     moto.child.kill().await.unwrap();
     client.enqueue_raw(job("more"), Enqueue::new()).await.unwrap();
-    eventually("the failure is told", LONG, || async {
+    eventually("the archive error is reported", LONG, || async {
         let status = client.backup_status().await.ok()?;
         status.archive.and_then(|archive| archive.error)
     })

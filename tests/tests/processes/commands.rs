@@ -108,7 +108,7 @@ async fn config_check_detects_missing_backup_signing_key() {
 
 /// Waits until node `observer` reports exactly the given members as unreachable, and returns all members.
 async fn wait_until_unreachable(cluster: &Cluster, observer: u64, unreachable_ids: &[u64]) -> Vec<MemberInfo> {
-    eventually("a node knows which others answer", LONG, || async {
+    eventually("the node reports which members are reachable", LONG, || async {
         let members = cluster.status(observer).await?.members;
         let right = |member: &MemberInfo| member.reachable == Some(!unreachable_ids.contains(&member.node_id));
         members.iter().all(right).then_some(members)
@@ -123,7 +123,7 @@ async fn commands_report_cluster_state_as_nodes_fail_in_turn() {
     let metrics = cluster.metrics(first).await.unwrap();
     assert!(
         metrics.contains("\nmuster_backup_failures_total 0\n"),
-        "a counter waits for its first event"
+        "the counter is missing before its first event"
     );
     wait_until_unreachable(&cluster, cluster.follower().await, &[]).await;
 
@@ -131,7 +131,10 @@ async fn commands_report_cluster_state_as_nodes_fail_in_turn() {
     let last = cluster.leader().await;
     let members = wait_until_unreachable(&cluster, last, &[first]).await;
     let gone = members.iter().find(|member| member.node_id == first).unwrap();
-    assert_eq!(gone.matched_index, None, "the new leader has never heard of its log");
+    assert_eq!(
+        gone.matched_index, None,
+        "the new leader has no log position for the killed node"
+    );
 
     let second = cluster
         .ids()

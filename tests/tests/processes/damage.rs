@@ -34,7 +34,7 @@ async fn run_all(client: &Client, ids: &[JobId]) {
         let _ = worker.run_until(async { drop(stopped.await) }).await;
     });
     for id in ids {
-        eventually("the job ends", LONG, || async {
+        eventually("the job succeeds", LONG, || async {
             let job = client.get(*id).await.ok()?;
             (job.state == JobState::Succeeded).then_some(())
         })
@@ -89,7 +89,7 @@ async fn corrupt_nodes_are_refilled_automatically() {
             log.contains("the data is corrupt") && log.contains("does not vote"),
             "{log}"
         );
-        eventually("the damaged data goes", LONG, || async {
+        eventually("the corrupt data is deleted", LONG, || async {
             (!cluster.data(victim).join("damaged").exists()).then_some(())
         })
         .await;
@@ -116,7 +116,7 @@ async fn refill_resumes_after_node_is_killed() {
     // Kill the node at each stage: just after the corrupt data has been moved aside, midway, and near the end.
     for pause in [0, 5, 40, 160] {
         cluster.start_node(victim);
-        eventually("the damaged data is put aside", LONG, || async {
+        eventually("the corrupt data is moved aside", LONG, || async {
             (cluster.data(victim).join("damaged").exists() || !cluster.status(victim).await?.storage.refilling)
                 .then_some(())
         })
@@ -195,7 +195,7 @@ async fn corrupt_majority_waits_and_deletes_no_data() {
     }
     cluster.start_all();
     for victim in [2, 3] {
-        eventually("the node says that it waits", LONG, || async {
+        eventually("the node logs that it is waiting for a leader", LONG, || async {
             cluster.log(victim).contains("No data has been deleted").then_some(())
         })
         .await;
@@ -235,7 +235,7 @@ async fn corruption_at_runtime_stops_node_and_restart_refills_it() {
     let at = cluster.client_at(victim).await;
     let mut broken = BTreeSet::new();
     let started = Instant::now();
-    let code = eventually("the node ends", LONG, || {
+    let code = eventually("the node exits", LONG, || {
         // Also corrupt any tables that have been flushed in the meantime.
         for table in damage::files(&damage::state(&data), &["sst"]) {
             if broken.insert(table.clone()) {
@@ -302,7 +302,7 @@ async fn fsck_and_log_dump_inspect_stopped_node() {
     assert_eq!(
         dump.stdout.lines().count() as u64,
         last + 2,
-        "a line for each entry and a head"
+        "one line for each entry, and a header"
     );
     assert!(
         dump.stdout.contains("membership") && dump.stdout.contains("Enqueue"),

@@ -86,7 +86,7 @@ async fn dead_jobs_are_grouped_and_redriven_once_across_failover() {
     let leader = cluster.leader().await;
     cluster.kill(leader);
     cluster.start_node(leader);
-    eventually("it is done", LONG, || async {
+    eventually("the redrive is complete", LONG, || async {
         let redrives = cluster.muster("dead redrives -o json").await.json();
         (redrives[0]["state"] == "done").then(|| assert_eq!(redrives[0]["revived"], JOBS))
     })

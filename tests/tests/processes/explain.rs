@@ -75,7 +75,7 @@ async fn explain_gives_wait_reasons_until_job_finishes() {
 
     // A stale read on a follower gives the same reasons without contacting the leader.
     let near = cluster.client_at(follower).await;
-    eventually("any node knows as much", LONG, || async {
+    eventually("the follower reports the same reasons", LONG, || async {
         let stale = near.stale().explain(second).await.ok()?;
         (stale.value.reasons == explained.reasons).then_some(())
     })

@@ -127,7 +127,7 @@ async fn a_leader_killed_under_load_loses_nothing() {
     for (id, runs) in &runs {
         assert!(
             runs.windows(2).all(|pair| pair[0].fence < pair[1].fence),
-            "{id}: tokens grow: {runs:?}"
+            "{id}: fencing tokens increase: {runs:?}"
         );
         if runs.len() > 1 {
             // A job runs again only after the cluster has revoked its lease, so every run must be counted as an
@@ -332,7 +332,7 @@ async fn duplicate_enqueues_create_one_job_across_leader_kill() {
         new += caller.await.unwrap();
     }
     // A lost response may have been the one that reported the job as new, so the count can be lower but never higher.
-    assert!(new <= ids.len(), "{new} answers said that the job was new");
+    assert!(new <= ids.len(), "{new} responses reported a new job");
     cluster.start_node(leader);
     let found = states(&client).await;
     assert_eq!(found.len(), ids.len(), "one job per id");
@@ -386,7 +386,12 @@ async fn rolling_restart_fails_no_calls() {
     });
     for id in cluster.ids() {
         let code = cluster.terminate(id).await;
-        assert_eq!(code, Some(0), "node {id} ends well after SIGTERM:\n{}", cluster.log(id));
+        assert_eq!(
+            code,
+            Some(0),
+            "node {id} exits cleanly after SIGTERM:\n{}",
+            cluster.log(id)
+        );
         cluster.start_node(id);
         eventually("the node is back", LONG, || async {
             cluster.status(id).await.and_then(|status| status.leader_id)
@@ -425,15 +430,19 @@ async fn node_behind_purged_log_receives_snapshot() {
         ids.insert(enqueued.unwrap().id.to_string());
     }
     let running: Vec<_> = cluster.ids().into_iter().filter(|id| *id != stopped_node).collect();
-    eventually("both purge what the other one lacks", LONG, || async {
-        let purged = |id: &u64| {
-            let log = cluster.log(*id);
-            let upto = log.split("purged the log upto=").skip(1);
-            let numbers = upto.filter_map(|rest| rest.split(' ').next()?.parse::<u64>().ok());
-            numbers.max() > Some(20)
-        };
-        running.iter().all(purged).then_some(())
-    })
+    eventually(
+        "both running nodes purge entries that the stopped node needs",
+        LONG,
+        || async {
+            let purged = |id: &u64| {
+                let log = cluster.log(*id);
+                let upto = log.split("purged the log upto=").skip(1);
+                let numbers = upto.filter_map(|rest| rest.split(' ').next()?.parse::<u64>().ok());
+                numbers.max() > Some(20)
+            };
+            running.iter().all(purged).then_some(())
+        },
+    )
     .await;
     // A node logs a purge before writing it to disk. This entry is written after the purge, and commits only when both
     // running nodes have synced it.
@@ -448,7 +457,7 @@ async fn node_behind_purged_log_receives_snapshot() {
     cluster.agree().await;
     assert!(
         cluster.log(stopped_node).contains("snapshot received"),
-        "it caught up otherwise: {}",
+        "the node caught up without a snapshot: {}",
         cluster.log(stopped_node)
     );
     // The snapshot is complete: the node returns every job after one of the other nodes is killed.
@@ -482,7 +491,7 @@ async fn node_restarts_after_checkpointing_without_leader() {
     cluster.kill_all();
     // On its own, the node applies no entries. It writes its first checkpoint after one second.
     cluster.start_node(1);
-    eventually("the node answers", LONG, || cluster.status(1)).await;
+    eventually("the node responds", LONG, || cluster.status(1)).await;
     let alone = tokio::time::Instant::now() + Duration::from_millis(1_500);
     tokio::time::sleep_until(alone).await;
     cluster.start_all();

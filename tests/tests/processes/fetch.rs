@@ -62,7 +62,11 @@ async fn lease_is_valid_on_any_node_and_expires_without_heartbeats() {
     assert!(workers.contains("web-1"), "{workers}");
     for state in [Some("JOB_STATE_SUCCEEDED"), None] {
         let response = call(&addresses[2], "ReportAttempt", done(&job)).await;
-        assert_eq!(response["state"].as_str(), state, "a repeat counts once: {response}");
+        assert_eq!(
+            response["state"].as_str(),
+            state,
+            "a duplicate report counts once: {response}"
+        );
     }
     let ended = client.get(first.id).await.unwrap();
     assert_eq!(
@@ -215,7 +219,10 @@ async fn example_workers_in_manual_run_jobs() {
         assert_eq!(ends[1].state, JobState::Dead, "{language}");
         let class = ends[2].failure.as_ref().map(|failure| &*failure.class);
         assert_eq!(class, Some("ReportInvalid"), "{language}");
-        assert!(worker.try_wait().unwrap().is_none(), "the {language} worker goes on");
+        assert!(
+            worker.try_wait().unwrap().is_none(),
+            "the {language} worker is still running"
+        );
     }
 }
 

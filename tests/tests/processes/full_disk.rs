@@ -48,7 +48,7 @@ impl SmallDiskCluster {
     }
 
     async fn wait_for_disk_state(&self, id: u64, expected: &str) {
-        eventually("the node sees its room", LONG, || async {
+        eventually("the node reports the expected disk state", LONG, || async {
             (self.cluster.status(id).await?.storage.room == expected).then_some(())
         })
         .await;
@@ -87,7 +87,7 @@ async fn one_full_disk_does_not_stop_cluster() {
         fixture.fill(&[victim]);
         fixture.wait_for_disk_state(victim, "out").await;
         // A leader with a full disk transfers leadership, and the other nodes continue to accept jobs.
-        eventually("another leads", LONG, || async {
+        eventually("another node is the leader", LONG, || async {
             let status = fixture.cluster.status(victim).await?;
             (status.leader_id.is_some() && status.leader_id != Some(victim)).then_some(())
         })
@@ -134,9 +134,9 @@ async fn majority_with_full_disks_rejects_writes_serves_reads_and_recovers() {
             fixture.fill(&[*id]);
             fixture.wait_for_disk_state(*id, "out").await;
         }
-        let rejection = eventually("a refusal that says why", LONG, || async {
+        let rejection = eventually("an enqueue is rejected with DISK_FULL", LONG, || async {
             match enqueue(&client, Duration::from_millis(300)).await {
-                Ok(id) => panic!("{id} was accepted without room on {full:?}"),
+                Ok(id) => panic!("{id} was accepted although the disks of {full:?} are full"),
                 Err(error) => error.reason().filter(|reason| reason.reason == "DISK_FULL").cloned(),
             }
         })

@@ -154,7 +154,7 @@ async fn growing_to_five_nodes_and_shrinking_loses_no_jobs() {
     assert_eq!(runs.len(), ids.len(), "every job ran");
     for (id, runs) in &runs {
         let grow = runs.windows(2).all(|pair| pair[0].fence < pair[1].fence);
-        assert!(grow, "{id}: tokens grow: {runs:?}");
+        assert!(grow, "{id}: fencing tokens increase: {runs:?}");
     }
     for worker in workers {
         worker.stop().await;
@@ -275,7 +275,7 @@ async fn drain_moves_leadership_and_workers_without_losing_attempts() {
         (leaders.len() == 1 && leaders[0] != leader).then_some(leaders[0])
     })
     .await;
-    assert_ne!(next, busy, "a drained node leads only if nobody else can");
+    assert_ne!(next, busy, "a drained node leads only if no other node can");
     cluster.start_node(leader);
     cluster.agree().await;
 

@@ -114,7 +114,7 @@ async fn invalid_calls_are_rejected_with_field_and_limit() {
 
     let big = RawJob::new("echo", vec![0; (1 << 20) + 1]);
     let error = client.enqueue_raw(big, Enqueue::new()).await.unwrap_err();
-    let reason = error.reason().expect("the cluster's word");
+    let reason = error.reason().expect("an error reason from the cluster");
     assert_eq!(
         (reason.code, reason.reason.as_str()),
         (Code::InvalidArgument, "PAYLOAD_TOO_LARGE"),

@@ -98,7 +98,10 @@ async fn failed_jobs_are_retried_and_dead_jobs_can_be_redriven() {
         (info.state, info.redriven_from),
         (JobState::Dead, Some(never.id().to_string()))
     );
-    assert!(client.redrive(never.id()).await.unwrap().existed, "revived once");
+    assert!(
+        client.redrive(never.id()).await.unwrap().existed,
+        "the job is redriven only once"
+    );
     let error = client.redrive(once.id()).await.unwrap_err();
     assert!(error.to_string().contains("JOB_NOT_DEAD"), "{error}");
     let dead = ListJobs {

@@ -65,7 +65,7 @@ async fn retry_resumes_from_checkpoint_and_progress_survives_failover() {
     assert_eq!(
         job.wait(Duration::from_secs(40)).await.unwrap(),
         5,
-        "it went on from page 5"
+        "the job resumed from page 5"
     );
     let ended = client.get(job.id()).await.unwrap();
     assert_eq!(

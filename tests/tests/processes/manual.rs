@@ -315,7 +315,7 @@ async fn commands_suggested_by_muster_dev_work() {
     while !screen.last().is_some_and(|line: &String| line.contains("Ctrl-C")) {
         let line = tokio::time::timeout(LIMIT, lines.next_line()).await;
         let line = line.expect("a screen").unwrap();
-        screen.push(line.unwrap_or_else(|| panic!("it ended after {screen:#?}")));
+        screen.push(line.unwrap_or_else(|| panic!("`muster dev` exited after {screen:#?}")));
     }
     let commands: Vec<_> = screen
         .iter()
@@ -347,10 +347,10 @@ async fn commands_suggested_by_muster_dev_work() {
     let data = screen
         .iter()
         .find_map(|line| line.trim().strip_prefix("data"))
-        .expect("it says where the data is");
+        .expect("the output shows the data directory");
     let data = data
         .trim()
         .strip_suffix(" (removed on exit)")
-        .expect("it says what becomes of them");
+        .expect("the output states that the data is removed on exit");
     assert!(!Path::new(data).exists(), "{data}");
 }

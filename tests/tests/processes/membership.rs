@@ -42,7 +42,7 @@ fn command(message: &str, prefix: &str) -> String {
 
 async fn status(cluster: &Cluster) -> ClusterStatus {
     let leader = cluster.leader().await;
-    cluster.status(leader).await.expect("the leader answers")
+    cluster.status(leader).await.expect("the leader responds")
 }
 
 fn role(status: &ClusterStatus, node: u64) -> &'static str {
@@ -52,7 +52,7 @@ fn role(status: &ClusterStatus, node: u64) -> &'static str {
 
 /// Waits until the leader reports `node` as unreachable.
 async fn wait_until_unreachable(cluster: &Cluster, leader: u64, node: u64) {
-    eventually("the node is missed", LONG, || async {
+    eventually("the node is reported as unreachable", LONG, || async {
         let seen = cluster.status(leader).await?;
         let member = seen.members.iter().find(|member| member.node_id == node)?;
         (member.reachable == Some(false)).then_some(())
@@ -183,7 +183,7 @@ async fn refilling_node_learns_of_removal_from_unconfigured_peers() {
     cluster.prepare_node_with(NodePorts::of(4), &only, &[]);
     join(&mut cluster, 4).await;
     let members_file = cluster.data(4).join("members.json");
-    eventually("the node notes the members", LONG, || async {
+    eventually("the node saves the members", LONG, || async {
         let text: Value = serde_json::from_slice(&std::fs::read(&members_file).ok()?).ok()?;
         (text["members"].as_object()?.len() == 4).then_some(())
     })
@@ -546,12 +546,12 @@ async fn membership_change_can_be_aborted() {
     cluster.prepare_node(4);
     cluster.start_joining(4, created.stdout.trim());
     // Freeze the node as soon as its join request is accepted, so that it cannot catch up.
-    eventually("the join has begun", LONG, || async {
+    eventually("the join request is accepted", LONG, || async {
         cluster.log(4).contains("join request accepted").then_some(())
     })
     .await;
     cluster.pause(4);
-    let change = eventually("a change is under way, or over", LONG, || async {
+    let change = eventually("a change is in progress or complete", LONG, || async {
         let seen = cluster.status(cluster.leader().await).await?;
         seen.change.or(seen.last_change)
     })
@@ -568,7 +568,7 @@ async fn membership_change_can_be_aborted() {
             .await
             .assert_success();
         let seen = status(&cluster).await;
-        let last = seen.last_change.as_ref().expect("a change is over");
+        let last = seen.last_change.as_ref().expect("a completed change");
         assert_eq!((last.outcome, last.reason.as_str()), ("undone", "wrong machine"));
         assert_eq!((role(&seen, 4), seen.joint), ("none", false));
         cluster.resume(4);
@@ -612,7 +612,7 @@ async fn a_node_joins_after_the_log_was_purged() {
     cluster.agree().await;
     assert!(
         cluster.log(4).contains("snapshot received"),
-        "it caught up otherwise: {}",
+        "the node caught up without a snapshot: {}",
         cluster.log(4)
     );
     // The snapshot is complete: the new node returns every job after one original node is removed and another is

@@ -121,7 +121,7 @@ async fn large_job_is_not_starved_and_waiting_redrive_copies_it_once() {
     })
     .await;
     cluster.muster("tenant set default --jobs-max 9").await.assert_success();
-    eventually("it is revived", LONG, || async {
+    eventually("the job is redriven", LONG, || async {
         client.get(large).await.ok()?.redriven_as
     })
     .await;

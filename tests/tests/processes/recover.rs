@@ -140,7 +140,7 @@ async fn cluster_recovers_from_lost_majority_with_surviving_node() {
     assert_eq!(
         ids(&client).await,
         acknowledged,
-        "all that node 1 had; job {} was never on it",
+        "exactly the jobs of node 1, which never received job {}",
         alone.id
     );
     let again = client.get(held.id).await.unwrap();
@@ -167,7 +167,7 @@ async fn cluster_recovers_from_lost_majority_with_surviving_node() {
     cluster.leader().await;
     cluster.start_node(1);
     for id in [2, 3] {
-        let status = eventually("a superseded node ends", LONG, || {
+        let status = eventually("a superseded node exits", LONG, || {
             let ended = cluster.ended(id);
             async move { ended }
         })

@@ -45,7 +45,7 @@ async fn duplicates_are_detected_after_finished_job_is_removed() {
     let key = || Enqueue::new().idempotency_key("order-1");
     let gone = cancelled_job(&client, "short", key()).await;
     let kept = cancelled_job(&client, "kept", Enqueue::new()).await;
-    eventually("the job leaves, though nothing else happens", 3 * LONG, || async {
+    eventually("the job is removed while the cluster is idle", 3 * LONG, || async {
         client.get(gone).await.is_err().then_some(())
     })
     .await;
@@ -152,7 +152,7 @@ async fn successful_redrive_is_not_repeated_after_its_record_expires() {
     }
     cluster.start_all();
     cluster.leader().await;
-    eventually("the succeeded job has left", LONG, || async {
+    eventually("the succeeded job is removed", LONG, || async {
         let gone = cluster.muster(&format!("job get {redriven}")).await;
         (gone.code == Some(3)).then_some(())
     })

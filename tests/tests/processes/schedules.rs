@@ -35,7 +35,7 @@ async fn each_tick_runs_once_when_leader_is_killed_at_tick_time() {
         tokio::time::sleep(next.duration_since(SystemTime::now()).unwrap_or_default()).await;
         cluster.kill(leader);
         let after = next + SECOND;
-        eventually("it ticks under another leader", LONG, || async {
+        eventually("the schedule ticks under another leader", LONG, || async {
             let found = client.schedule("pulse").await.ok()?;
             found.ticks.iter().any(|tick| tick.instant >= Some(after)).then_some(())
         })
@@ -46,7 +46,7 @@ async fn each_tick_runs_once_when_leader_is_killed_at_tick_time() {
         .muster("schedule pause pulse --note enough")
         .await
         .assert_success();
-    let jobs: Vec<JobInfo> = eventually("all jobs have ended", LONG, || async {
+    let jobs: Vec<JobInfo> = eventually("all jobs have succeeded", LONG, || async {
         let mut search = JobSearch::default();
         search.page_size = 1_000;
         let jobs = client.search(&search).await.ok()?.jobs;

@@ -276,7 +276,7 @@ async fn unroutable_jobs_are_listed_with_unmet_requirement() {
         ("send", "media", 1)
     );
     assert_eq!((group.workers.version, group.workers.accept), (1, 0));
-    eventually("it is counted for those who watch", LONG, || async {
+    eventually("the metrics count the unroutable job", LONG, || async {
         let metrics = cluster.metrics(cluster.leader().await).await?;
         metrics
             .lines()
@@ -313,7 +313,7 @@ async fn multi_slot_jobs_run_among_single_slot_jobs() {
     for _ in 0..40 {
         enqueue(&client, "send", Enqueue::new()).await;
     }
-    eventually("all that can has run", LONG, || async {
+    eventually("all routable jobs have run", LONG, || async {
         let queues = client.queues().await.ok()?;
         (queues[0].available == 1 && queues[0].running == 0).then_some(())
     })

@@ -60,7 +60,7 @@ async fn stale_reads_work_without_leader() {
 
     // The reported age increases over time.
     let first = stale.get(id).await.unwrap();
-    eventually("the answer is older than two seconds", LONG, || async {
+    eventually("the response is older than two seconds", LONG, || async {
         let age = client.stale().get(id).await.unwrap().age?;
         (age > Duration::from_secs(2)).then_some(())
     })
@@ -150,15 +150,15 @@ async fn stale_read_is_never_older_than_reported() {
             let due = acknowledged.iter().filter(|(_, at)| *at <= no_older_than).count() as u64;
             assert!(
                 count >= due,
-                "node {node} showed {count} of {due} that are older than it said"
+                "node {node} showed {count} of the {due} jobs that are older than its reported age"
             );
             compared += 1;
         }
     }
-    assert!(compared > 100, "{compared} answers");
+    assert!(compared > 100, "{compared} responses");
     let first = acknowledged.first().unwrap().0;
     let client = short_deadline_client(&cluster.address(leader));
-    eventually("the old leader knows all again", LONG, || async {
+    eventually("the old leader serves stale reads again", LONG, || async {
         is_known(&client, first).await.then_some(())
     })
     .await;

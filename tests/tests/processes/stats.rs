@@ -81,7 +81,7 @@ async fn wait_for_output(top: &mut Child, words: &str) {
         let mut bytes = [0; 4096];
         while !seen.contains(words) {
             let length = output.read(&mut bytes).await.unwrap();
-            assert_ne!(length, 0, "it ended");
+            assert_ne!(length, 0, "`muster top` exited");
             seen.push_str(&String::from_utf8_lossy(&bytes[..length]));
         }
     };

@@ -73,7 +73,7 @@ async fn a_tenant_is_suspended_exported_and_purged() {
         rejected.contains("suspended") && rejected.contains("unpaid"),
         "{rejected}"
     );
-    assert!(enqueue(2).await.unwrap(), "a repeat is answered as before");
+    assert!(enqueue(2).await.unwrap(), "a retry receives the original response");
     cluster
         .muster("kind set rare --max-attempts 7 --tenant shop")
         .await

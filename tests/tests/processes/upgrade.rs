@@ -47,7 +47,7 @@ impl Load {
     /// Waits until `more` additional enqueues have succeeded.
     async fn wait_for_calls(&self, more: usize) {
         let target = self.done.load(Ordering::Relaxed) + more;
-        eventually("calls go on", LONG, || async {
+        eventually("more enqueues succeed", LONG, || async {
             (self.done.load(Ordering::Relaxed) >= target).then_some(())
         })
         .await;
@@ -64,7 +64,7 @@ impl Load {
 }
 
 async fn wait_for_possible_level(client: &Client, level: u32) {
-    eventually("all members are heard of", LONG, || async {
+    eventually("all members have reported their feature levels", LONG, || async {
         let info = client.upgrade_info().await.ok()?;
         (info.level_possible == Some(level)).then_some(())
     })
@@ -97,7 +97,7 @@ async fn a_rolling_upgrade_under_load_fails_no_call() {
         load.wait_for_calls(20).await;
         if at < 2 {
             // The level cannot be raised until every node supports it.
-            let rejection = eventually("a refusal", LONG, || async {
+            let rejection = eventually("the upgrade is rejected", LONG, || async {
                 match client.upgrade(Some(LEVEL_MAX)).await {
                     Ok(levels) => panic!("{levels:?} with {} of 3 nodes upgraded", at + 1),
                     Err(error) => error
@@ -140,7 +140,7 @@ async fn a_rolling_upgrade_under_load_fails_no_call() {
     let ids = load.stop().await;
     for id in cluster.ids() {
         // A follower may lag slightly.
-        eventually("the level is in force on every node", LONG, || async {
+        eventually("the level is active on every node", LONG, || async {
             cluster.log(id).contains("feature level activated").then_some(())
         })
         .await;
@@ -158,7 +158,7 @@ async fn a_rolling_upgrade_under_load_fails_no_call() {
     cluster.terminate(victim).await;
     cluster.set_arguments(victim, &OLD);
     cluster.start_node(victim);
-    let code = eventually("the older program ends", LONG, || {
+    let code = eventually("the older version exits", LONG, || {
         let ended = cluster.ended(victim);
         async move { ended.map(|status| status.code()) }
     })
@@ -202,7 +202,7 @@ async fn older_version_exits_before_applying_unsupported_entry() {
     cluster.kill(3);
     cluster.set_arguments(3, &OLD);
     cluster.start_node(3);
-    let code = eventually("the older program ends", LONG, || {
+    let code = eventually("the older version exits", LONG, || {
         let ended = cluster.ended(3);
         async move { ended.map(|status| status.code()) }
     })

@@ -83,7 +83,7 @@ async fn workflow_survives_failover_and_retries_from_failed_step() {
     let worker = worker.raw_handler("fetch", fetch).raw_handler("check", check);
     let worker = BackgroundWorker::run(worker.raw_handler("load", load).build().unwrap());
     let ended = || {
-        eventually("the workflow has ended", LONG, || async {
+        eventually("the workflow has finished", LONG, || async {
             let found = client.workflow(id).await.ok()?;
             (found.state != WorkflowState::Running).then_some(found)
         })

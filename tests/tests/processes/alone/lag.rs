@@ -79,7 +79,7 @@ async fn enqueues_are_rejected_while_lag_exceeds_lag_max() {
     let (mut accepted, mut lag_rejections) = (Vec::new(), 0);
     let deadline = Instant::now() + LONG;
     while lag_rejections == 0 {
-        assert!(Instant::now() < deadline, "no call was refused");
+        assert!(Instant::now() < deadline, "no call was rejected");
         for follower in &followers {
             cluster.pause(*follower);
         }

@@ -182,7 +182,7 @@ async fn rate_and_concurrency_limits_hold_across_leader_kills() {
         check_concurrency(&format!("account {account}"), 2, &jobs);
     }
     // The full rate is also used: 160 tokens take 10.3 s, plus about a second for each of the two elections.
-    assert!(length < 20 * SECOND, "the last call began after {length:?}");
+    assert!(length < 20 * SECOND, "the last call started after {length:?}");
     cluster.agree().await;
 }
 
@@ -216,7 +216,7 @@ impl WorkerActivity {
 
     async fn wait_for_more_starts(&self) {
         let before = self.started.load(Ordering::Relaxed);
-        eventually("others go on", LONG, || async {
+        eventually("other workers start jobs", LONG, || async {
             (self.started.load(Ordering::Relaxed) > before + 2).then_some(())
         })
         .await;
@@ -311,13 +311,13 @@ async fn late_reports_do_not_break_concurrency_limit() {
     assert_eq!(
         max_running.load(Ordering::Relaxed),
         1,
-        "most that the limiter ever counted"
+        "the limiter's highest count of running jobs"
     );
     let crashes: u32 = jobs.iter().map(|job| job.crashes).sum();
     let rejected = activity.rejected.load(Ordering::Relaxed);
     assert!(
         crashes > 0 && rejected > 0,
-        "no lease was lost: {crashes} crashes, {rejected} refused"
+        "no lease was lost: {crashes} crashes, {rejected} rejected reports"
     );
     let limiter = client.explain_limit(LimitLevel::Key, "only").await.unwrap();
     assert_eq!(
@@ -354,7 +354,7 @@ async fn throttled_key_stays_throttled_across_leader_kill() {
     let worker = BackgroundWorker::run(worker.build().unwrap());
     let calls = (0..10).map(|_| (job("call"), Enqueue::new().limit_key("api")));
     let calls = client.enqueue_all(calls).await.unwrap();
-    let limiter = eventually("the key is closed", LONG, || async {
+    let limiter = eventually("the key is throttled", LONG, || async {
         let limiter = client.explain_limit(LimitLevel::Key, "api").await.ok()?;
         (limiter.state == LimiterState::Throttled).then_some(limiter)
     })
@@ -368,8 +368,12 @@ async fn throttled_key_stays_throttled_across_leader_kill() {
     let opens = ms(limiter.opens_at);
     let calls = jobs_of(&client, calls).await;
     let first = calls.iter().map(|job| ms(job.started_at)).min().unwrap();
-    assert!(first >= opens, "a call began {} ms early", opens - first);
-    assert!(first < opens + 2_000, "the first call began {} ms late", first - opens);
+    assert!(first >= opens, "a call started {} ms early", opens - first);
+    assert!(
+        first < opens + 2_000,
+        "the first call started {} ms late",
+        first - opens
+    );
     assert!(
         calls.iter().all(|job| job.attempts == 1),
         "throttled attempts do not count"

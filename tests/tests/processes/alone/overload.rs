@@ -234,13 +234,13 @@ async fn flood_is_rejected_and_cluster_recovers() {
     let (mut enqueued, mut slowest, mut peak_used, mut limit) = (0, Duration::ZERO, 0, 0);
     let enough = |reports: &Arc<AtomicU64>| Counts::get(reports) >= MIN_REPORTS;
     while Counts::get(&counts.rejected) < MIN_REJECTED || !reporting.iter().all(|(reports, _)| enough(reports)) {
-        assert!(started.elapsed() < 3 * LONG, "the flood goes on for ever");
+        assert!(started.elapsed() < 3 * LONG, "the flood did not finish in time");
         let sent_at = Instant::now();
         let job = RawJob::new("load", &b"x"[..]);
         modest.enqueue_raw(job, Enqueue::new()).await.unwrap();
         enqueued += 1;
         slowest = slowest.max(sent_at.elapsed());
-        let status = cluster.status(followers[0]).await.expect("it answers");
+        let status = cluster.status(followers[0]).await.expect("the node responds");
         limit = status.memory.limit_bytes;
         peak_used = peak_used.max(status.memory.used_bytes);
     }
@@ -307,7 +307,7 @@ async fn flood_is_rejected_and_cluster_recovers() {
         while flood.offer(1).await == 0 {
             assert!(
                 drained.elapsed() < RECOVERY,
-                "node {id} refuses jobs though nothing waits"
+                "node {id} rejects jobs although there is no backlog"
             );
         }
         more += 1;

@@ -41,7 +41,7 @@ async fn rate_limited_job_starts_at_predicted_time() {
         jobs.push(enqueue(&client, "call", Enqueue::new().queue("slow")).await);
     }
     let explained = client.explain(jobs[3]).await.unwrap();
-    let predicted = explained.expected_start.expect("it is known");
+    let predicted = explained.expected_start.expect("the start time is predicted");
     assert_eq!(explained.position.map(|position| position.before), Some(2));
     for job in &jobs {
         let leased = worker.job(LONG).await;
@@ -50,11 +50,11 @@ async fn rate_limited_job_starts_at_predicted_time() {
     let started = client.get(jobs[3]).await.unwrap().started_at.unwrap();
     assert!(
         started >= predicted,
-        "it began {:?} early",
+        "the job started {:?} early",
         predicted.duration_since(started)
     );
     let late = started.duration_since(predicted).unwrap();
-    assert!(late < Duration::from_secs(1), "it began {late:?} late");
+    assert!(late < Duration::from_secs(1), "the job started {late:?} late");
 }
 
 /// One worker serves two tenants that both have a backlog. The first starts are divided 3:1 between the tenants, and

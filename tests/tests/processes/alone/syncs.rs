@@ -59,7 +59,7 @@ impl Fixture {
 
     /// Waits for the node to exit, and checks its exit code and that it exited within a second of the failed sync.
     async fn assert_exits(&mut self, what: &str) {
-        let status = eventually("the node ends", LONG, || {
+        let status = eventually("the node exits", LONG, || {
             let ended = self.cluster.ended(1);
             async move { ended }
         })
@@ -249,7 +249,7 @@ async fn refill_resumes_after_any_failed_sync() {
         cluster.set_environment(victim, "SYNC_FAIL", &format!("#{number}"));
         let completed = cluster.log(victim).matches("refill complete").count();
         cluster.start_node(victim);
-        let outcome = eventually("the node ends or is whole", LONG, || {
+        let outcome = eventually("the node exits or is refilled", LONG, || {
             let ended = cluster.ended(victim);
             let refilled = cluster.log(victim).matches("refill complete").count() > completed;
             async move {

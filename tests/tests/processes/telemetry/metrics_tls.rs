@@ -19,7 +19,7 @@ async fn start(tls: &str) -> Cluster {
             .assert_success();
     }
     cluster.start_node(1);
-    eventually("the port answers a probe", LONG, || async {
+    eventually("the port responds to a probe", LONG, || async {
         (status(&cluster, "/live", &[]).await == "200").then_some(())
     })
     .await;
