@@ -213,7 +213,7 @@ mod tests {
         (Submitter::new(&options, calls), received)
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn timeout_is_not_done_before_hand_over_and_unknown_after() {
         let (submitter, mut calls) = submitter(|_| ());
         let soon = || Instant::now() + Duration::from_millis(20);

@@ -118,8 +118,8 @@ mod tests {
         }
     }
 
-    #[test]
-    fn deadline_allows_for_client_timeout_rounding() {
+    #[tokio::test(start_paused = true)]
+    async fn deadline_allows_for_client_timeout_rounding() {
         let longest = Duration::from_mins(10);
         for millis in [100, 999, 1_001, 9_991, 10_000, 10_001, 12_340, 99_901, 100_001, 599_001] {
             let mut metadata = HeaderMap::new();
