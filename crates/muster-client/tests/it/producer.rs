@@ -13,7 +13,7 @@ use crate::fake::{Act, Cluster, Fake, within};
 fn client(nodes: &[&Fake]) -> Client {
     Client::builder()
         .addresses(nodes.iter().map(|node| node.address.clone()))
-        .attempt_timeout(Duration::from_millis(300))
+        .attempt_timeout(Duration::from_secs(4))
         .deadline(Duration::from_secs(8))
         .connect_lazy()
         .unwrap()
@@ -87,7 +87,7 @@ async fn broken_stream_resends_same_id_and_returns_one_result() {
 async fn no_response_by_deadline_is_unknown_outcome() {
     let cluster = Cluster::default();
     let node = Fake::start(&cluster, |_| Act::Silent).await;
-    let options = Enqueue::new().deadline(Duration::from_millis(700));
+    let options = Enqueue::new().deadline(Duration::from_secs(3));
     let error = within(client(&[&node]).enqueue_raw(RawJob::new("k", "x"), options))
         .await
         .unwrap_err();

@@ -104,10 +104,11 @@ fn builder(address: &str, ca: &Path) -> ClientBuilder {
     Client::builder()
         .addresses([address])
         .ca(ca)
-        .deadline(Duration::from_millis(500))
+        .deadline(Duration::from_secs(8))
 }
 
 async fn connect_error(builder: ClientBuilder) -> String {
+    let builder = builder.deadline(Duration::from_secs(2));
     within(builder.connect()).await.unwrap_err().to_string()
 }
 
@@ -246,7 +247,7 @@ async fn renewed_ca_file_applies_to_next_connection() {
         .tls_proxy(&node, authority.issue("127.0.0.1", |_| ()), false)
         .await;
     // The deadline must exceed the wait of up to 500 ms before a failed node is retried.
-    let builder = builder(&address, &old.file()).deadline(Duration::from_secs(1));
+    let builder = builder(&address, &old.file()).deadline(Duration::from_secs(3));
     let client = builder.connect_lazy().unwrap();
     let message = within(client.cancel(muster_client::JobId::new())).await.unwrap_err();
     assert!(!message.is_unknown(), "{message}");

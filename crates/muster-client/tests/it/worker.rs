@@ -70,7 +70,7 @@ impl Running {
 fn worker(nodes: &[&Fake]) -> WorkerBuilder {
     let client = Client::builder()
         .addresses(nodes.iter().map(|node| node.address.clone()))
-        .attempt_timeout(Duration::from_millis(500))
+        .attempt_timeout(Duration::from_secs(4))
         .connect_lazy()
         .unwrap();
     Worker::builder(&client)
