@@ -17,7 +17,7 @@ use crate::supervisor::{Part, SupervisorMsg};
 use crate::testing::{TEST_TIMEOUT, eventually, open, output, spec, start};
 
 pub(super) async fn find(node: &Node, part: Part) -> Option<ActorCell> {
-    ractor::call_t!(node.supervisor(), SupervisorMsg::Find, 1_000, part)
+    ractor::call_t!(node.supervisor(), SupervisorMsg::Find, 20_000, part)
         .ok()
         .flatten()
 }

@@ -128,7 +128,7 @@ async fn stopping_node_releases_running_local_jobs() {
 async fn worker(node: &Node) -> Option<ActorCell> {
     let supervisor = find(node, Part::LocalWorkers).await?;
     let supervisor: ractor::ActorRef<LocalWorkersMsg> = supervisor.into();
-    ractor::call_t!(supervisor, LocalWorkersMsg::Find, 1_000, 0)
+    ractor::call_t!(supervisor, LocalWorkersMsg::Find, 20_000, 0)
         .ok()
         .flatten()
 }

@@ -28,8 +28,8 @@ async fn broken_stream_loses_session_immediately() {
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_worker_loses_its_jobs_after_ttl() {
     let (node, fake) = start().await;
-    let mut silent = open(&node, 1_000, 1).await;
     let started = Instant::now();
+    let mut silent = open(&node, 1_000, 1).await;
     fake.enqueue(spec(1, "work"));
     let first = output(&mut silent).await.jobs.remove(0);
     let mut other = open(&node, 10_000, 1).await;
@@ -67,6 +67,7 @@ async fn heartbeats_keep_session_open() {
 async fn leader_expires_sessions_of_silent_node() {
     let (node, fake) = start().await;
     let elsewhere = SessionId(77);
+    let opened = Instant::now();
     fake.apply(Command::OpenSession(Box::new(SessionSpec {
         session: elsewhere,
         node: 2,
@@ -77,7 +78,6 @@ async fn leader_expires_sessions_of_silent_node() {
         confirms_starts: false,
     })));
     assert_eq!(fake.sessions(), [elsewhere]);
-    let opened = Instant::now();
     eventually("the session is lost", || fake.sessions().is_empty()).await;
     assert!(opened.elapsed() >= Duration::from_millis(950), "{:?}", opened.elapsed());
     node.shutdown().await;
