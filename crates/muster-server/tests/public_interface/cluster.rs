@@ -166,6 +166,8 @@ pub fn hello(kind: &str) -> v1::WorkerHello {
     v1::WorkerHello {
         name: "test".to_owned(),
         kinds: vec![kind],
+        // The test worker sends no heartbeats, so its session must outlast the test.
+        session_ttl: Some(prost_types::Duration { seconds: 600, nanos: 0 }),
         ..Default::default()
     }
 }

@@ -161,9 +161,9 @@ async fn key_grants_its_rights_until_revoked() {
     watching.message().await.expect("the job as it is");
     let revoke = v1::RevokeKeyRequest { id: info.id };
     keys.revoke_key(as_tenant("", &admin, revoke)).await.expect("revoked");
-    let ended = tokio::time::timeout(std::time::Duration::from_secs(1), watching.message()).await;
+    let ended = tokio::time::timeout(TIMEOUT, watching.message()).await;
     check(
-        &ended.expect("within a second").expect_err("it ended"),
+        &ended.expect("the revocation closes the stream").expect_err("it ended"),
         Code::Unauthenticated,
         "KEY_INVALID",
     );
