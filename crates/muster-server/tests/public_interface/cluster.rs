@@ -1,7 +1,6 @@
 //! An in-process three-node cluster, and a worker that uses the raw protocol.
 
 use std::fmt::Write as _;
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -29,12 +28,6 @@ pub struct Cluster {
     dir: tempfile::TempDir,
 }
 
-/// Returns ports that were free at the time of the call.
-fn ports<const N: usize>() -> [u16; N] {
-    let listeners = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-    listeners.map(|listener| listener.local_addr().expect("bound").port())
-}
-
 impl Cluster {
     /// Starts three nodes, and returns once each node is serving its public API.
     pub async fn start() -> Self {
@@ -44,7 +37,7 @@ impl Cluster {
     /// Starts three nodes with additional configuration tables.
     pub async fn start_with(tables: &str) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let ports: [u16; 6] = ports();
+        let ports = crate::ports::free_ports(6);
         let mut text = format!("cluster = \"test\"\n{tables}\n");
         for (position, pair) in ports.chunks(2).enumerate() {
             let id = position + 1;
