@@ -82,7 +82,7 @@ async fn new_keys_are_fetched_and_known_keys_survive_outage() {
     assert!(provider.refresh_keys().await, "the second within a minute");
     assert!(!provider.refresh_keys().await, "the third");
     assert_eq!(idp.calls("/.well-known/openid-configuration"), asked + 1);
-    assert!(provider.check(&new).is_ok(), "known keys go on to count");
+    assert!(provider.check(&new).is_ok(), "cached keys remain valid");
 }
 
 #[tokio::test]
@@ -90,7 +90,7 @@ async fn provider_with_mismatched_issuer_is_not_trusted() {
     let idp = IdentityProvider::start().await;
     let provider = follow(&format!("{}/", idp.issuer));
     let is_asked = || async { (idp.calls("/.well-known/openid-configuration") > 0).then_some(()) };
-    eventually("the provider is asked", Duration::from_secs(10), is_asked).await;
+    eventually("the provider receives a request", Duration::from_secs(10), is_asked).await;
     assert_eq!(idp.calls("/keys"), 0);
     let token = idp.sign(json!({ "iss": format!("{}/", idp.issuer) }));
     assert_eq!(provider.check(&token).err(), Some(Refusal::KeysUnavailable));

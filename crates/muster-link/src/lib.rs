@@ -261,7 +261,10 @@ mod tests {
             }
         });
         sent.unwrap();
-        assert!(started.elapsed() >= 2 * TIMEOUT, "nothing was ever said back");
+        assert!(
+            started.elapsed() >= 2 * TIMEOUT,
+            "the write must outlast the timeout without incoming bytes"
+        );
         let dead = near.write_all(&[7; 64]).await.unwrap_err();
         assert_eq!(dead.kind(), io::ErrorKind::TimedOut, "{dead}");
     }

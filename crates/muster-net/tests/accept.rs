@@ -36,7 +36,7 @@ async fn listen_with(connections_max: usize, silence: Duration) -> (Connections,
 async fn read_rejection(connections: &mut Connections, caller: &mut TcpStream) -> Vec<u8> {
     let mut received = Vec::new();
     tokio::select! {
-        _ = connections.next() => panic!("there was no place"),
+        _ = connections.next() => panic!("a full port accepted a connection"),
         read = caller.read_to_end(&mut received) => drop(read.unwrap()),
     }
     received
@@ -61,7 +61,7 @@ async fn full_port_rejects_with_reason_and_recovers() {
     assert!(why.contains("2 connections on the api port"), "{why}");
     drop(first);
     let _fourth = TcpStream::connect(address).await.unwrap();
-    assert!(connections.next().await.unwrap().is_ok(), "a place is free again");
+    assert!(connections.next().await.unwrap().is_ok(), "the port has capacity again");
 }
 
 #[tokio::test]
@@ -100,5 +100,8 @@ async fn http_1_callers_get_longer_stall_timeout() {
     let cut = tokio::time::timeout(LONG, opened[1].read_u8()).await.unwrap();
     assert_eq!(cut.unwrap_err().kind(), std::io::ErrorKind::TimedOut);
     // The HTTP/1.1 connection has been idle for even longer, but is still open.
-    assert!(opened[0].read_u8().now_or_never().is_none(), "it still waits");
+    assert!(
+        opened[0].read_u8().now_or_never().is_none(),
+        "the HTTP/1.1 connection must stay open"
+    );
 }

@@ -321,7 +321,7 @@ pub(crate) async fn output(session: &mut SessionHandle) -> SessionOutput {
 pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
     let until = Instant::now() + TEST_TIMEOUT;
     while !condition() {
-        assert!(Instant::now() < until, "waited in vain: {what}");
+        assert!(Instant::now() < until, "timed out waiting for: {what}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }

@@ -127,7 +127,7 @@ impl WorkerStream {
     pub async fn next(&mut self) -> v1::WorkerFrame {
         within(self.from_worker.recv())
             .await
-            .expect("the worker's stream ended")
+            .expect("the worker's stream closed")
     }
 
     /// Returns the next attempt outcome that the worker reports, skipping messages that contain none.
@@ -253,7 +253,7 @@ impl Fake {
     }
 
     pub async fn worker(&mut self) -> WorkerStream {
-        within(self.workers.recv()).await.expect("the node is gone")
+        within(self.workers.recv()).await.expect("the fake node has stopped")
     }
 }
 

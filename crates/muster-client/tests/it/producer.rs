@@ -185,7 +185,7 @@ async fn unresponsive_leader_is_abandoned_and_not_retried() {
     assert_eq!(isolated.frames(), [[enqueued.id.to_string()]]);
     assert_eq!(other.frames(), isolated.frames());
     enqueue(&client).await.unwrap();
-    assert_eq!(isolated.frames().len(), 1, "the isolated leader was asked again");
+    assert_eq!(isolated.frames().len(), 1, "the client retried the isolated leader");
 }
 
 #[tokio::test]
@@ -199,7 +199,7 @@ async fn producer_follows_leader_hint() {
     assert_eq!((follower.frames().len(), leader.frames().len()), (1, 0));
     *cluster.leader.lock().unwrap() = leader.address.clone();
     enqueue(&client).await.unwrap();
-    assert_eq!(follower.frames().len(), 2, "the hint comes with the answer");
+    assert_eq!(follower.frames().len(), 2, "the leader hint arrives with the response");
     enqueue(&client).await.unwrap();
     assert_eq!((follower.frames().len(), leader.frames().len()), (2, 1));
 }
@@ -286,5 +286,5 @@ async fn exceeded_quota_is_retried_on_same_node() {
     assert!(start.elapsed() >= Duration::from_millis(150), "five times 30 ms");
     let mut frames = [node.frames().len(), other.frames().len()];
     frames.sort_unstable();
-    assert_eq!(frames, [0, 6], "every node would have said the same");
+    assert_eq!(frames, [0, 6], "a quota error must not cause a switch to another node");
 }

@@ -197,7 +197,11 @@ async fn prefetched_jobs_wait_for_slot_and_can_be_withdrawn() {
     session.job(7, "double", "1").await;
     session.job(8, "double", "1").await;
     session.stop(8, Reason::Cancel).await;
-    assert_eq!(session.report().await.fence, 8, "so 7 is there as well");
+    assert_eq!(
+        session.report().await.fence,
+        8,
+        "job 8 is reported, so job 7 has also arrived"
+    );
     let shutdown = tokio::spawn(running.end());
     let report = session.report().await;
     assert_eq!(report.fence, 7);
@@ -437,7 +441,7 @@ async fn shutdown_lets_jobs_finish_then_closes_session() {
     session.job(1, "gated", "").await;
     running.until_started(1).await;
     let shutdown = tokio::spawn(running.end());
-    assert!(session.next().await.quiet, "no more jobs, please");
+    assert!(session.next().await.quiet, "the worker must request no more jobs");
     go.notify_one();
     let report = session.report().await;
     assert!(matches!(report.outcome, Some(Outcome::Succeeded(_))));
@@ -578,7 +582,7 @@ async fn broken_stream_reconnects_and_resends_unacknowledged_reports() {
     let mut session = second.worker().await;
     let mut frame = session.next().await;
     assert_eq!(frame.credits, 3, "one slot is still taken");
-    let report = frame.reports.pop().expect("the report without an answer");
+    let report = frame.reports.pop().expect("the unacknowledged report is resent");
     assert_eq!((report.fence, report.outcome.clone()), (1, unacknowledged.outcome));
     session.ack(&report, Ack::LeaseLost).await;
     // The old session's attempt keeps running, and its report is checked against its lease.

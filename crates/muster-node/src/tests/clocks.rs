@@ -90,7 +90,7 @@ async fn leader_clock_jump_does_not_start_expire_or_rerun_jobs() {
     let mut id = 10;
     let until = Instant::now() + TEST_TIMEOUT;
     while wrong.leads() {
-        assert!(Instant::now() < until, "the lead was not handed over");
+        assert!(Instant::now() < until, "leadership was not transferred");
         other.enqueue(spec(id, "nobody")).await;
         id += 1;
     }

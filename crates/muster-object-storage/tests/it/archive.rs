@@ -23,7 +23,7 @@ async fn unarchived_log_is_retained_up_to_hold_limit() {
     std::fs::write(&log, "in the way").unwrap();
     let before = harness.node.point();
     harness.node.fill(1_000, 6).await;
-    eventually("the failure is told", || {
+    eventually("the failure is reported", || {
         let status = harness.backups.status().archive.unwrap();
         status.error.is_some() && status.lag_entries > 0
     })
@@ -32,20 +32,23 @@ async fn unarchived_log_is_retained_up_to_hold_limit() {
     // entry as archived, so that its purge proves that the whole log was considered.
     let archived = before.index + 1;
     harness.node.raft.archived(archived);
-    eventually("what is archived is purged", || purged() >= archived).await;
+    eventually("the archived entries are purged", || purged() >= archived).await;
     assert_eq!(purged(), archived);
     harness.node.fill(2_000, 12).await;
-    eventually("the log is purged all the same", || purged() > archived).await;
+    eventually("unarchived entries are purged", || purged() > archived).await;
 
     // Restore the folder atomically, so that the archive never appears empty.
     let link = harness.objects("link");
     std::os::unix::fs::symlink(&aside, &link).unwrap();
     std::fs::rename(&link, &log).unwrap();
-    eventually("the gap is told", || {
+    eventually("the gap is reported", || {
         harness.backups.status().archive.unwrap().gaps == 1
     })
     .await;
-    eventually("a backup is made by itself", || harness.files("backups").len() == 2).await;
+    eventually("a backup is created automatically", || {
+        harness.files("backups").len() == 2
+    })
+    .await;
     harness.node.enqueue(5_000..5_010).await;
     let end = harness.archived().await;
     // Points before and after the gap can be restored, but points inside it cannot.
@@ -78,11 +81,14 @@ async fn gap_is_reported_when_archive_returns_empty() {
     })
     .await;
     std::fs::remove_file(&log).unwrap();
-    eventually("the gap is told", || {
+    eventually("the gap is reported", || {
         harness.backups.status().archive.unwrap().gaps == 1
     })
     .await;
-    eventually("a backup is made by itself", || harness.files("backups").len() == 1).await;
+    eventually("a backup is created automatically", || {
+        harness.files("backups").len() == 1
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -68,7 +68,7 @@ async fn every_point_after_backup_is_restored_exactly() {
     assert_eq!(
         (verified.met, verified.reaches),
         (1, last.index),
-        "the second backup lies on the way"
+        "verification passes the second backup"
     );
     assert!(verified.rows > 500 && verified.segments > 0 && verified.signed_by == Some(harness.key.verify_key()));
     let verified = verify(

@@ -110,7 +110,7 @@ async fn leader_failover_loses_no_acknowledged_write() {
     for writer in writers {
         let (acknowledged, gap) = writer.await.unwrap();
         println!("{} acknowledged, longest gap {gap:?}", acknowledged.len());
-        assert!(gap < Duration::from_secs(3), "writes stood still for {gap:?}");
+        assert!(gap < Duration::from_secs(3), "writes stalled for {gap:?}");
         for node in cluster.nodes.values() {
             node.raft.linearize(soon()).await.unwrap();
             let lost = node
@@ -304,7 +304,7 @@ async fn snapshot_with_unsupported_feature_level_is_not_installed() {
     cluster.change = |options| options.level_max = 1;
     cluster.start_one(behind).await.unwrap();
     let refused = tokio::time::timeout(TIMEOUT, cluster.raft(behind).fatal()).await;
-    let refused = refused.expect("the older program ends");
+    let refused = refused.expect("the older version stops");
     assert!(
         matches!(
             refused,

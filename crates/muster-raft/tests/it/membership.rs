@@ -151,7 +151,7 @@ async fn invalid_token_is_rejected_and_valid_token_waits_for_other_change() {
     let refused = command(&raft, ClusterCommand::Change(MembershipChange::Demote { node: 5 })).await;
     assert!(refused.is_err(), "{refused:?}");
     let waits = tokio::time::timeout(Duration::from_secs(2), cluster.start_with(2, good.clone())).await;
-    assert!(waits.is_err(), "another change is under way");
+    assert!(waits.is_err(), "the join must wait for the change in progress");
     let abort = ClusterCommand::AbortChange {
         change: id,
         reason: "it does not come".into(),
@@ -167,10 +167,10 @@ async fn invalid_token_is_rejected_and_valid_token_waits_for_other_change() {
     assert_eq!(voters(&raft), [1]);
     assert!(
         raft.members().iter().all(|member| member.id != 5),
-        "nor is it a learner"
+        "node 5 must not remain a learner"
     );
     // The cancelled attempt saved the node's identity, and the next attempt resumes from there.
-    eventually("the end of the try that was given up", || {
+    eventually("the cancelled join to release its port", || {
         let address = cluster
             .members
             .iter()
@@ -239,7 +239,11 @@ async fn removed_node_stops_and_cannot_rejoin() {
     cluster.stop(gone).await;
     let refused = cluster.start_one(gone).await;
     assert!(matches!(refused, Err(Error::Removed { .. })), "{refused:?}");
-    assert_eq!(cluster.raft(leader).status().term, term, "it disturbed nobody");
+    assert_eq!(
+        cluster.raft(leader).status().term,
+        term,
+        "the removed node must not cause an election"
+    );
     let reused = token(cluster.raft(leader), gone, 0).await;
     assert!(matches!(reused, Err(ClusterRefusal::NodeIdUsed { .. })), "{reused:?}");
     assert_eq!(voters(cluster.raft(leader)).len(), 2);
@@ -341,7 +345,7 @@ async fn leadership_is_transferred_only_to_eligible_voter() {
     let promoted = change(&asked, MembershipChange::Promote { node: others[1] }).await;
     assert_eq!(promoted.outcome, ChangeOutcome::Done);
     cluster.stop(others[1]).await;
-    eventually("its silence", || {
+    eventually("the stopped node to be reported as unresponsive", || {
         cluster.raft(leader).status().answered.get(&others[1]) == Some(&false)
     })
     .await;
@@ -374,7 +378,11 @@ async fn drained_node_leads_only_as_last_resort() {
     cluster.raft(leader).linearize(soon()).await.unwrap();
     let third = *cluster.nodes.keys().find(|id| ![leader, second].contains(id)).unwrap();
     cluster.stop(second).await;
-    assert_eq!(cluster.leader().await, third, "the one that is not drained");
+    assert_eq!(
+        cluster.leader().await,
+        third,
+        "the undrained node must become the leader"
+    );
     enqueue(cluster.raft(leader), 1).await.unwrap();
     // With only drained nodes running, one of them must become the leader. It transfers leadership when the undrained
     // node returns.
@@ -446,7 +454,7 @@ async fn freshness_reports_age_of_applied_state() {
     let raft = cluster.raft(follower).clone();
     eventually("the follower applies the job", || raft.read(|core| has(core, 1))).await;
     let applied = raft.status().applied_index;
-    eventually("a young age", || {
+    eventually("a recent freshness timestamp", || {
         let freshness = raft.freshness();
         freshness.applied >= applied && freshness.age.is_some_and(|age| age < Duration::from_millis(1_500))
     })

@@ -119,7 +119,7 @@ async fn job_does_not_wait_behind_flood_from_another_tenant() {
                 }
             }
         }
-        assert!(before < FLOOD / 2, "node {node}: {before} calls were answered first");
+        assert!(before < FLOOD / 2, "node {node}: {before} calls completed first");
         while let Some(answer) = flood.next().await {
             assert!(answer.is_ok(), "{answer:?}");
         }

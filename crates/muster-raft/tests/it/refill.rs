@@ -73,7 +73,7 @@ async fn corrupt_follower_and_corrupt_leader_are_refilled() {
         raft.linearize(soon()).await.unwrap();
         assert!(raft.read(|core| (1..next).all(|id| has(core, id))));
         let aside = cluster.data_dir(victim).join("damaged");
-        eventually("the damaged data is removed", || !aside.exists()).await;
+        eventually("the corrupt data is removed", || !aside.exists()).await;
         // The node is a full voter again: with another node stopped, it is needed for a majority.
         let leader = cluster.leader().await;
         let third = *cluster
@@ -116,7 +116,7 @@ async fn corrupt_node_with_outdated_configuration_finds_members() {
     let waited = tokio::time::timeout(Duration::from_secs(2), waiting).await;
     assert!(
         waited.is_err(),
-        "by its configuration alone it finds nobody: {waited:?}"
+        "the configuration alone must not reveal a leader: {waited:?}"
     );
     let found = wait_for_leader(&options, id, held.members(), "a test").await.unwrap();
     assert_eq!(found, cluster.leader().await);
@@ -223,7 +223,7 @@ async fn corrupt_node_does_not_elect_leader_that_lacks_acknowledged_entry() {
     let mut role = raft.role();
     let elected = tokio::time::timeout(Duration::from_secs(3), role.wait_for(|role| role.is_leader())).await;
     assert!(elected.is_err(), "elected without a majority of intact nodes");
-    assert_eq!(raft.status().term, term, "a pre-vote is refused, too");
+    assert_eq!(raft.status().term, term, "pre-votes must also be rejected");
     assert!(cluster.nodes[&damaged].store.refilling());
 
     cluster.start_one(leader).await.unwrap();
@@ -257,7 +257,7 @@ async fn corrupt_majority_waits_and_keeps_its_data() {
         }
     };
     let waited = tokio::time::timeout(Duration::from_secs(3), waiting).await;
-    assert!(waited.is_err(), "nobody can lead: {waited:?}");
+    assert!(waited.is_err(), "no node can become the leader: {waited:?}");
     for victim in [2, 3] {
         assert!(cluster.data_dir(victim).join("log/CURRENT").exists());
         assert!(!cluster.data_dir(victim).join("damaged").exists());

@@ -99,7 +99,7 @@ async fn large_job_replicates_over_slow_links_without_election() {
     assert_eq!(
         (status.term, status.leader),
         (term, Some(leader)),
-        "nobody took the lead"
+        "leadership must not change"
     );
     cluster.stop_all().await;
 }

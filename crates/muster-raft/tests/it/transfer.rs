@@ -42,7 +42,7 @@ async fn offset_request_does_not_disturb_transfer_from_another_sender() {
         .await
         .unwrap_err();
     assert_eq!(refused.code(), Code::Unavailable, "{refused}");
-    assert_eq!(bytes(), 1_000, "what arrived is still there");
+    assert_eq!(bytes(), 1_000, "the received bytes must be retained");
 
     // The sender disconnects, and can later resume at the received offset.
     drop(parts);
@@ -59,7 +59,7 @@ async fn offset_request_does_not_disturb_transfer_from_another_sender() {
     assert_eq!(
         (offset.into_inner().offset, bytes()),
         (0, 0),
-        "now it is another one's turn"
+        "another sender can now start a transfer"
     );
     cluster.stop_all().await;
 }

@@ -174,7 +174,7 @@ async fn key_grants_its_rights_until_revoked() {
             .await
             .is_ok()
         {
-            assert!(started.elapsed() < TIMEOUT, "a node takes a revoked key");
+            assert!(started.elapsed() < TIMEOUT, "a node accepts a revoked key");
         }
     }
     cluster.stop().await;

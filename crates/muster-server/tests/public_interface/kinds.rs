@@ -178,7 +178,11 @@ async fn set_priority_can_be_retried_after_matching_jobs_change() {
     let second = "0190f5f0-7e6b-7000-8000-000000000002";
     assert_eq!(set(&by_filter, second).await.changed, 1);
     let late = cluster.enqueue(job("call", "")).await.expect("accepted").id;
-    assert_eq!(set(&by_filter, second).await.changed, 1, "the one that came in between");
+    assert_eq!(
+        set(&by_filter, second).await.changed,
+        1,
+        "the job that was enqueued between the calls"
+    );
     for id in [live, late] {
         assert_eq!(cluster.get(&id).await.expect("there").priority(), Priority::Low);
     }

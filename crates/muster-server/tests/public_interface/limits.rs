@@ -101,11 +101,7 @@ async fn rules_are_set_listed_explained_and_deleted() {
     assert_eq!((sums.names, sums.running, sums.waiting, sums.closed), (1, 1, 1, 1));
     assert!(rules[1].unlimited);
     let explained = cluster.explain("stripe:b").await;
-    assert_eq!(
-        explained.rules.len(),
-        2,
-        "the one that applies, and the one that it overrules"
-    );
+    assert_eq!(explained.rules.len(), 2, "the effective rule and the overridden rule");
     assert!(explained.rules[0].unlimited);
     assert_eq!(list(true).await, rules);
 
@@ -118,7 +114,7 @@ async fn rules_are_set_listed_explained_and_deleted() {
     assert_eq!(
         worker.job().await.id,
         second.id,
-        "what waited starts when the rule is gone"
+        "the waiting job starts when the rule is deleted"
     );
     let status = cluster.limits().delete_limit(delete).await.expect_err("it is gone");
     check(&status, Code::NotFound, "LIMIT_NOT_FOUND");
@@ -346,7 +342,7 @@ async fn dead_strict_job_blocks_key_until_redriven_or_released() {
         .jobs(1)
         .redrive_job(redrive)
         .await
-        .expect("revived")
+        .expect("redriven")
         .into_inner();
     let redriven = redriven.job.expect("a job");
     let leased = worker.job().await;

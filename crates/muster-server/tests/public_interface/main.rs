@@ -206,7 +206,7 @@ async fn stream_frames_are_acknowledged_and_jobs_listed_in_pages() {
                 .jobs(0)
                 .cancel_job(cancel)
                 .await
-                .expect("cancelled, or ended already");
+                .expect("cancelled, or already finished");
         }
         request.page_token = page.next_page_token;
     }
@@ -253,7 +253,7 @@ async fn jobs_are_cancelled_and_redriven() {
         .jobs(1)
         .cancel_job(cancel(&waiting.id))
         .await
-        .expect("ended already")
+        .expect("already finished")
         .into_inner();
     assert_eq!(response.state(), JobState::Cancelled);
 
@@ -293,7 +293,7 @@ async fn jobs_are_cancelled_and_redriven() {
         .jobs(1)
         .redrive_job(redrive.clone())
         .await
-        .expect("revived")
+        .expect("redriven")
         .into_inner()
         .job
         .expect("a job");
@@ -318,7 +318,7 @@ async fn jobs_are_cancelled_and_redriven() {
             id: dead.id.clone(),
             ..Default::default()
         };
-        let response = cluster.jobs(0).redrive_job(plain).await.expect("revived").into_inner();
+        let response = cluster.jobs(0).redrive_job(plain).await.expect("redriven").into_inner();
         jobs.push(response.job.expect("a job"));
     }
     assert_eq!([jobs[0].existed, jobs[1].existed], [true, true]);
@@ -518,7 +518,7 @@ async fn tenants_and_queues_are_administered() {
         .jobs(1)
         .wait_job(request)
         .await
-        .expect("an answer in time")
+        .expect("a response in time")
         .into_inner()
         .job
         .expect("a job");
@@ -585,7 +585,7 @@ async fn serves_health_reflection_and_status_and_stops_promptly() {
         .message()
         .await
         .expect("open")
-        .expect("an answer")
+        .expect("a response")
         .message_response;
     let Some(MessageResponse::ListServicesResponse(list)) = response else {
         panic!("not a list: {response:?}");

@@ -150,7 +150,7 @@ async fn call(channel: &Channel, path: &str, key: &str, tenant: &str, message: V
     });
     responses
         .await
-        .expect("an answer in time")
+        .expect("a response in time")
         .map(Option::unwrap_or_default)
 }
 
@@ -356,12 +356,15 @@ async fn check_single_tenant_role(
                 "{name} for {tenant}: {response:?}"
             ),
         }
-        assert!(!leaks_marker(&response), "{name} for {tenant} shows what is of docs");
+        assert!(
+            !leaks_marker(&response),
+            "{name} for {tenant} leaks data of the tenant docs"
+        );
     }
     // The other tenant's objects must be indistinguishable from nonexistent ones.
     let theirs = call(channel, path, key, "shop", requests.build(path, foreign, "docs")).await;
     let absent = call(channel, path, key, "shop", requests.build(path, ABSENT, "none")).await;
-    assert!(!leaks_marker(&theirs), "{name} shows what is of docs");
+    assert!(!leaks_marker(&theirs), "{name} leaks data of the tenant docs");
     let normalised_error = |response: Result<Vec<u8>, Status>, job: &str, tenant: &str| {
         let status = response.err()?;
         Some((
@@ -375,7 +378,7 @@ async fn check_single_tenant_role(
     assert_eq!(
         normalised_error(theirs, foreign, "docs"),
         normalised_error(absent, ABSENT, "none"),
-        "{name} tells docs from none"
+        "{name} reveals that the tenant docs exists"
     );
 }
 
@@ -432,7 +435,7 @@ async fn every_role_has_declared_rights_and_sees_only_its_tenants() {
     }
     assert!(
         state(&cluster, &admin, &foreign).await == before,
-        "nobody changed what is of docs"
+        "the data of the tenant docs must not change"
     );
     drop(worker);
     cluster.stop().await;

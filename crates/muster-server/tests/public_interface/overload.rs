@@ -52,7 +52,7 @@ async fn greedy_tenant_is_rejected_but_its_neighbour_is_not() {
     let payload = "x".repeat(PAYLOAD);
     let mut accepted = Vec::new();
     let status = loop {
-        assert!(accepted.len() < 2 * fits, "never refused");
+        assert!(accepted.len() < 2 * fits, "no job was rejected");
         match enqueue_as_greedy(&cluster, job("mail", &payload)).await {
             Ok(job) => accepted.push(job.id),
             Err(status) => break status,
@@ -61,7 +61,7 @@ async fn greedy_tenant_is_rejected_but_its_neighbour_is_not() {
     // The node decides from its applied state, which may not include the last job yet.
     assert!(
         (fits - 1..=fits + 2).contains(&accepted.len()),
-        "{} were taken of {fits}",
+        "{} jobs were accepted, expected about {fits}",
         accepted.len()
     );
     check(&status, Code::ResourceExhausted, "MEMORY_FULL");

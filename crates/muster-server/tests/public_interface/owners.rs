@@ -40,8 +40,8 @@ async fn each_job_is_accepted_or_rejected_for_its_own_tenant() {
         .into_inner()
         .message()
         .await
-        .expect("an answer");
-    let results = response.expect("an answer").results.into_iter();
+        .expect("a response");
+    let results = response.expect("a response").results.into_iter();
     let results: Vec<Result<v1::Enqueued, v1::ItemError>> = results
         .map(|result| match result.result.expect("a result") {
             v1::enqueue_result::Result::Job(job) => Ok(job),

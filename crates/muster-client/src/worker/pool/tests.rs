@@ -77,7 +77,7 @@ async fn leases_expire_on_time_without_new_session() {
     pool.expire_leases(expires_at);
     finish_next(&mut pool).await;
     assert_eq!((pool.running(), pool.leases_end()), (0, None));
-    assert!(pool.is_settled(), "nobody wants a report");
+    assert!(pool.is_settled(), "an expired lease needs no report");
 }
 
 #[tokio::test]
