@@ -184,6 +184,31 @@ def test_result_poll_lists_only_finished_jobs(site, monkeypatch):
     assert [min(request.states, default=0) for request in lists] == [jobs_pb2.JOB_STATE_SUCCEEDED]
 
 
+def unsent_chord(site, size):
+    header = [site.app.AsyncResult(str(uuid.uuid4())) for _ in range(size)]
+    return header, site.app.AsyncResult(str(uuid.uuid4()), parent=GroupResult("header", header, app=site.app))
+
+
+def test_get_does_not_read_a_large_header_at_every_poll(site, monkeypatch):
+    header, body = unsent_chord(site, 50)
+    reads, read = [], body.backend._get_task_meta_for
+    monkeypatch.setattr(body.backend, "_get_task_meta_for", lambda task_id: reads.append(task_id) or read(task_id))
+    with pytest.raises(body.TimeoutError):
+        body.get(timeout=0.002, interval=0.0001)
+    assert reads.count(header[0].id) < reads.count(body.id) / 2
+
+
+def test_get_raises_the_header_error_if_the_body_fails_between_polls(site):
+    [task], body = unsent_chord(site, 1)
+
+    def fail(*_):
+        body.backend.mark_as_failure(task.id, celery_app.Declined("card declined"))
+        body.backend.mark_as_failure(body.id, ChordError("the header failed"))
+
+    with pytest.raises(celery_app.Declined):
+        body.get(on_interval=fail, **WAIT)
+
+
 def test_ping(site):
     node = f"celery@{socket.gethostname()}"
     assert site.app.control.ping(timeout=TIMEOUT, limit=1) == [{node: {"ok": "pong"}}]

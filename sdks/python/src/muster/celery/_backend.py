@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import itertools
+import time
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
@@ -48,6 +49,8 @@ _FINISHED = [
     jobs_pb2.JOB_STATE_EXPIRED,
 ]
 _LIVE = [state for state in jobs_pb2.JobState.values() if state and state not in _FINISHED]
+# The pause after a check of a task's parents, as a multiple of the duration of that check.
+_PARENT_CHECK_PAUSE = 9
 
 
 class Backend(BaseBackend):
@@ -75,6 +78,32 @@ class Backend(BaseBackend):
             attempt = (getattr(request, "properties", None) or {}).get(ATTEMPT)
             own = attempt if attempt and request.id == task_id else None
             self.store_result(task_id, result, state, request=request, attempt=own)
+
+    def wait_for(
+        self,
+        task_id: str,
+        timeout: float | None = None,
+        interval: float = 0.5,
+        no_ack: bool = True,
+        on_interval: Callable[[], None] | None = None,
+    ) -> Any:
+        """Polls a task. `get()` passes an `on_interval` that reads each unfinished parent and raises its error."""
+        next_check = time.monotonic()
+
+        def check_parents() -> None:
+            # A chord's header needs one call per task, which would otherwise keep the client and a node busy.
+            nonlocal next_check
+            started_at = time.monotonic()
+            if on_interval and started_at >= next_check:
+                on_interval()
+                finished_at = time.monotonic()
+                next_check = finished_at + _PARENT_CHECK_PAUSE * (finished_at - started_at)
+
+        meta = super().wait_for(task_id, timeout, interval, no_ack, check_parents)
+        if on_interval and meta["status"] in states.PROPAGATE_STATES:
+            # A parent may have failed since the last check, and its exception takes precedence over a `ChordError`.
+            on_interval()
+        return meta
 
     def _store_result(
         self,
