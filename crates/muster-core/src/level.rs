@@ -195,6 +195,8 @@ features! {
         WorkflowStepsBypassHeldOrder,
     }
     FOURTH_RELEASE => {
+        /// The loss of a worker's stream does not end a session that has already been detached.
+        DetachedLeasesSurviveWorkerLoss,
         /// A job that was lost with its worker is suspected of causing the crash, and later losses count as its crashes
         /// only if it had confirmed its start.
         Suspects,

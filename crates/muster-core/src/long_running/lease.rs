@@ -107,7 +107,7 @@ impl Core {
 
     /// Returns whether the session is detached: it holds the leases of a polling worker and has no connection.
     /// `CloseSession`, `LoseSession` and `LoseWithNode` have no effect on a detached session, so its leases remain
-    /// valid. `LoseWorker` does not make this check.
+    /// valid. The same applies to `LoseWorker` once [`Feature::DetachedLeasesSurviveWorkerLoss`] is active.
     pub(crate) fn is_detached(&self, session: SessionId) -> bool {
         let number = self.session_of.get(&session);
         number.is_some_and(|number| self.sessions[*number].row.detached)

@@ -88,6 +88,8 @@ impl Core {
             LeaseCommand::LoseWithNode { session, received } => {
                 return Ok(self.end_session(session, End::NodeLost { received }));
             }
+            LeaseCommand::LoseWorker { session, .. }
+                if self.has(Feature::DetachedLeasesSurviveWorkerLoss) && self.is_detached(session) => {}
             LeaseCommand::LoseWorker { session, delivered } => {
                 return Ok(self.end_session(session, End::WorkerLost { delivered }));
             }

@@ -310,3 +310,17 @@ fn undelivered_unique_job_still_expires() {
     bed.one(Command::Tick);
     assert_eq!(bed.ended(1).state, JobState::Expired);
 }
+
+#[test]
+fn detached_lease_survives_late_loss_of_its_worker() {
+    let mut bed = Harness::new();
+    bed.open(1, 9);
+    bed.enqueue(job(1));
+    let held = lease(&bed, 1);
+    bed.one(detach(1, vec![held], 20));
+    let (session, delivered) = (SessionId(1), held.index);
+    let lost = LeaseCommand::LoseWorker { session, delivered };
+    assert_eq!(bed.one(lost.into()), Reply::Done);
+    assert_eq!((bed.row(1).state, bed.row(1).crashes), (JobState::Running, 0));
+    assert_eq!(lease(&bed, 1), held);
+}
