@@ -7,7 +7,7 @@ pub(crate) mod steps;
 pub(crate) mod stream;
 pub(crate) mod suspects;
 
-use muster_core::{AttemptOutcome, AttemptReport, Core, Feature};
+use muster_core::{AttemptOutcome, AttemptReport, Core, Feature, JobError};
 
 use crate::api::Api;
 
@@ -15,6 +15,16 @@ use crate::api::Api;
 /// the state lock.
 fn has_error(report: &AttemptReport) -> bool {
     !matches!(report.outcome, AttemptOutcome::Succeeded { .. })
+}
+
+/// Converts a crash to a failure, for a feature level at which workers cannot report crashes. The job is not retried
+/// after its last permitted crash. `crashes_left` includes this crash, and is `None` if the job is unknown.
+fn crash_as_failure(error: JobError, crashes_left: Option<u32>) -> AttemptOutcome {
+    AttemptOutcome::Failed {
+        error,
+        retryable: crashes_left.is_none_or(|left| left > 1),
+        retry_after: 0,
+    }
 }
 
 impl Api {
@@ -26,15 +36,27 @@ impl Api {
             if let AttemptOutcome::Crashed { error } = &mut report.outcome
                 && !Feature::Suspects.is_active_at(level)
             {
-                report.outcome = AttemptOutcome::Failed {
-                    error: std::mem::take(error),
-                    retryable: true,
-                    retry_after: 0,
-                };
+                let job = self.raft().read(|core| core.job(report.job));
+                let crashes_left = job.map(|job| job.spec.options.max_crashes.saturating_sub(job.crashes));
+                report.outcome = crash_as_failure(std::mem::take(error), crashes_left);
             }
             if !Feature::ErrorDetails.is_active_at(level) {
                 report.outcome.remove_details();
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn last_permitted_crash_is_not_retried_before_upgrade() {
+        let is_retried = |crashes_left| {
+            let outcome = crash_as_failure(JobError::default(), crashes_left);
+            matches!(outcome, AttemptOutcome::Failed { retryable: true, .. })
+        };
+        assert_eq!([Some(1), Some(2), None].map(is_retried), [false, true, true]);
     }
 }
