@@ -95,6 +95,15 @@ impl RawWorker {
         .await
     }
 
+    /// Reports these attempts as abandoned, replacing the previous list.
+    pub async fn report_abandoned(&self, attempts: Vec<v1::AbandonedAttempt>) {
+        let work = v1::WorkerFrame {
+            abandoned: Some(v1::AbandonedAttempts { attempts }),
+            ..v1::WorkerFrame::default()
+        };
+        self.try_send(work).await.expect("the session is open");
+    }
+
     async fn try_send(&self, work: v1::WorkerFrame) -> Result<(), String> {
         let sent = self.outgoing.send(frame(work)).await;
         sent.map_err(|_| "the session is closed".to_owned())

@@ -106,8 +106,8 @@ pub use crate::jobs::cancel::{CancelGrace, CancelOutcome, Cancelled};
 pub use crate::jobs::definition::{Job, RawJob};
 pub use crate::jobs::details::JobDetails;
 pub use crate::jobs::explain::{
-    AttemptHolder, Backlog, JobExplanation, LanePosition, LimitCause, LimitWait, OrderingWait, TenantShare,
-    UniqueKeyWait, WaitReason, WorkerMatch,
+    AttemptHolder, Backlog, JobDiagnosis, JobExplanation, LanePosition, LimitCause, LimitWait, OrderingWait,
+    TenantShare, UniqueKeyWait, WaitReason, WorkerMatch,
 };
 pub use crate::jobs::id::JobId;
 pub use crate::jobs::new_job::NewJob;
@@ -151,7 +151,7 @@ pub use worker::{
 };
 #[cfg(feature = "log-layer")]
 pub use worker::{JobLogFilter, LogLayer};
-pub use workers::WorkerInfo;
+pub use workers::{WorkerDetails, WorkerInfo};
 pub use workflows::{
     MemberJob, Need, ParentJob, ParentResult, Workflow, WorkflowCondition, WorkflowInfo, WorkflowRun, WorkflowState,
 };

@@ -69,20 +69,40 @@ impl From<v1::WorkerInfo> for WorkerInfo {
     }
 }
 
+/// A connected worker with its abandoned attempts. Returned by [`Client::worker_details`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WorkerDetails {
+    /// The worker.
+    pub worker: WorkerInfo,
+    /// Up to 100 attempts that have ended, but whose handlers still occupy slots on the worker.
+    pub abandoned: Vec<v1::AbandonedAttempt>,
+}
+
 impl Client {
     /// Lists the open worker sessions in the cluster.
     pub async fn workers(&self) -> Result<Vec<WorkerInfo>> {
+        let workers = self.worker_details().await?;
+        Ok(workers.into_iter().map(|details| details.worker).collect())
+    }
+
+    /// Like [`Client::workers`], but includes abandoned attempts. A cluster of release 0.3 reports none.
+    pub async fn worker_details(&self) -> Result<Vec<WorkerDetails>> {
         Ok(self.read_workers(Consistency::Linearizable).await?.0)
     }
 
-    pub(crate) async fn read_workers(&self, consistency: Consistency) -> Result<WithFreshness<Vec<WorkerInfo>>> {
+    pub(crate) async fn read_workers(&self, consistency: Consistency) -> Result<WithFreshness<Vec<WorkerDetails>>> {
         let message = v1::ListWorkersRequest {
             consistency: consistency.to_proto(),
         };
         let response = self
             .read(consistency, rpc!(WorkerServiceClient::list_workers), message)
             .await?;
-        let workers = response.workers.into_iter().map(WorkerInfo::from).collect();
+        let details = |mut worker: v1::WorkerInfo| WorkerDetails {
+            abandoned: std::mem::take(&mut worker.abandoned),
+            worker: worker.into(),
+        };
+        let workers = response.workers.into_iter().map(details).collect();
         Ok((workers, response.freshness))
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use muster_core::{Event, JobFilter, JobId, JobState, NodeId, SessionId, TenantId, Timestamp};
 use muster_failpoint::failpoint;
-use muster_raft::{AppliedEntry, ApplySink};
+use muster_raft::{AppliedEntry, ApplySink, SessionAttempts};
 use parking_lot::RwLock;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -19,6 +19,9 @@ use crate::session::{Delivery, PayloadSource, SharedSession, Stop, StopReason};
 use crate::sessions::SessionsMsg;
 use crate::traces::TraceQueue;
 use crate::watch::{JobChange, JobWatch, JobWatches};
+
+/// The maximum number of abandoned attempts that a node returns for all of its worker sessions together.
+const ABANDONED_MAX: usize = 2_000;
 
 /// Receives every applied log entry and forwards its events to this node's worker sessions, job watchers and scheduler.
 /// Each session gets at most one delivery per entry.
@@ -295,6 +298,19 @@ impl ApplySink for NodeHub {
 
     fn has_listeners(&self) -> bool {
         !self.links.read().is_empty() || !self.watches.is_idle() || !self.feeds.is_idle()
+    }
+
+    fn session_attempts(&self, session: Option<SessionId>) -> SessionAttempts {
+        let links: Vec<_> = match session {
+            Some(session) => self.link(session).into_iter().collect(),
+            None => self.links(),
+        };
+        let abandoned = links.iter().flat_map(|link| link.abandoned());
+        let queried = links.first().filter(|_| session.is_some());
+        SessionAttempts {
+            abandoned: abandoned.take(ABANDONED_MAX).collect(),
+            recent: queried.map_or_else(Vec::new, |link| link.recent()),
+        }
     }
 
     fn vouched(&self, _from: NodeId, sessions: &[SessionId]) {

@@ -1288,6 +1288,23 @@ pub struct ExplainJobResponse {
     pub backlog: ::core::option::Option<Backlog>,
     #[prost(message, optional, tag = "11")]
     pub routing: ::core::option::Option<RoutingProblem>,
+    #[prost(message, repeated, tag = "12")]
+    pub abandoned: ::prost::alloc::vec::Vec<AbandonedAttempt>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AbandonedAttempt {
+    #[prost(string, tag = "1")]
+    pub job_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub fence: u64,
+    #[prost(string, tag = "3")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "5")]
+    pub slots: u32,
+    #[prost(message, optional, tag = "6")]
+    pub holder: ::core::option::Option<AttemptHolder>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RoutingProblem {
@@ -10051,6 +10068,13 @@ pub struct WorkerFrame {
     pub bye: bool,
     #[prost(message, repeated, tag = "5")]
     pub notes: ::prost::alloc::vec::Vec<JobNote>,
+    #[prost(message, optional, tag = "6")]
+    pub abandoned: ::core::option::Option<AbandonedAttempts>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AbandonedAttempts {
+    #[prost(message, repeated, tag = "1")]
+    pub attempts: ::prost::alloc::vec::Vec<AbandonedAttempt>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobNote {
@@ -10450,6 +10474,37 @@ pub struct WorkerInfo {
     pub gathers: u32,
     #[prost(bool, tag = "14")]
     pub drained: bool,
+    #[prost(message, repeated, tag = "15")]
+    pub abandoned: ::prost::alloc::vec::Vec<AbandonedAttempt>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetWorkerRequest {
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+    #[prost(enumeration = "Consistency", tag = "2")]
+    pub consistency: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetWorkerResponse {
+    #[prost(message, optional, tag = "1")]
+    pub worker: ::core::option::Option<WorkerInfo>,
+    #[prost(message, repeated, tag = "2")]
+    pub running: ::prost::alloc::vec::Vec<WorkerAttempt>,
+    #[prost(message, repeated, tag = "3")]
+    pub recent: ::prost::alloc::vec::Vec<WorkerAttempt>,
+    #[prost(bool, tag = "4")]
+    pub incomplete: bool,
+    #[prost(message, optional, tag = "5")]
+    pub freshness: ::core::option::Option<Freshness>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkerAttempt {
+    #[prost(string, tag = "1")]
+    pub job_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub attempt: ::core::option::Option<Attempt>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainWorkerRequest {
@@ -10736,6 +10791,30 @@ pub mod worker_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("muster.v1.WorkerService", "ListWorkers"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn get_worker(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetWorkerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetWorkerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.WorkerService/GetWorker",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.WorkerService", "GetWorker"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn drain_worker(

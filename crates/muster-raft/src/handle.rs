@@ -23,7 +23,7 @@ use crate::error::{Error, ProposeError, ReadError};
 use crate::membership::{HandOver, Membership, hand_over, relinquish_leadership};
 use crate::node::{self, RenewSessionsCall, StartParams, Started};
 use crate::options::{MemberConfig, RaftOptions};
-use crate::peer::{own_progress, request_hand_over, request_progress};
+use crate::peer::{SessionAttempts, own_progress, request_hand_over, request_progress, request_session_attempts};
 use crate::reads::ReadCall;
 use crate::resources::memory::MemoryUse;
 use crate::sink::ApplySink;
@@ -499,6 +499,17 @@ impl Raft {
             .await
             .map_err(|_| ProposeError::Stopped)?;
         response.await.unwrap_or(Err(ProposeError::Stopped))
+    }
+
+    /// Queries `node` for the attempts of its worker sessions; see [`ApplySink::session_attempts`]. Returns `None` if
+    /// the node does not respond in time or runs release 0.3.
+    pub async fn session_attempts(&self, node: NodeId, session: Option<SessionId>) -> Option<SessionAttempts> {
+        if node == self.node() {
+            return Some(self.0.sink.session_attempts(session));
+        }
+        let channels = self.0.parts.membership.channels.clone();
+        let request = async move { request_session_attempts(&channels, node, session).await };
+        self.on_raft_thread(request).await.ok().flatten()
     }
 
     /// Writes the changes since the last checkpoint to the state store. Checkpoints run one at a time. A failure stops

@@ -41,6 +41,7 @@ pub use crate::error::{Error, ProposeError, ReadError, Waits};
 pub use crate::handle::{CheckpointStats, Freshness, Progress, Raft};
 pub use crate::membership::{HandOver, Membership};
 pub use crate::options::{MemberConfig, RaftOptions};
+pub use crate::peer::{AbandonedAttempt, SessionAttempts};
 pub use crate::resources::memory::MemoryUse;
 pub use crate::resources::shares::{SHARE, Shareholder, Shares, beyond_share};
 pub use crate::sink::{AppliedEntry, ApplyObserver, ApplySink, ObservedEntry};

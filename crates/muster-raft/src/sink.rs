@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use muster_core::{Command, Core, Event, JobId, LogIndex, NodeId, SessionId, Timestamp};
 
+use crate::peer::SessionAttempts;
+
 /// One applied log entry.
 #[derive(Debug)]
 pub struct AppliedEntry {
@@ -28,6 +30,12 @@ pub trait ApplySink: Send + Sync + 'static {
     fn restored(&self);
     /// Called on the leader when node `from` reports that these worker sessions are alive.
     fn vouched(&self, from: NodeId, sessions: &[SessionId]);
+    /// Returns the abandoned and recent attempts of a worker session on this node, or the abandoned attempts of all
+    /// its sessions if `session` is `None`. Default: no attempts.
+    fn session_attempts(&self, session: Option<SessionId>) -> SessionAttempts {
+        let _ = session;
+        SessionAttempts::default()
+    }
     /// Returns true if a subscriber needs the ids of newly enqueued jobs. Default: false.
     fn follows_jobs(&self) -> bool {
         false

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use muster_core::{NodeId, SessionId};
 use muster_node::NodeHub;
-use muster_raft::{AppliedEntry, ApplyObserver, ApplySink, ObservedEntry};
+use muster_raft::{AppliedEntry, ApplyObserver, ApplySink, ObservedEntry, SessionAttempts};
 use muster_record::{Applied, AppliedLog, machine_clock};
 use tracing::error;
 
@@ -39,6 +39,10 @@ impl ApplySink for RecordingSink {
 
     fn vouched(&self, from: NodeId, sessions: &[SessionId]) {
         self.hub.vouched(from, sessions);
+    }
+
+    fn session_attempts(&self, session: Option<SessionId>) -> SessionAttempts {
+        self.hub.session_attempts(session)
     }
 
     fn witness(&self) -> Option<&dyn ApplyObserver> {

@@ -45,6 +45,9 @@ pub const PAGE_SIZE_DEFAULT: u32 = 100;
 pub const WORKER_NAME_BYTES_MAX: usize = 128;
 /// Maximum number of kinds that one worker accepts.
 pub const WORKER_KINDS_MAX: usize = 1_000;
+/// Maximum number of abandoned attempts that a worker reports, and of running or abandoned attempts that a response
+/// lists for one worker or job.
+pub(crate) const WORKER_ATTEMPTS_MAX: usize = 100;
 /// Maximum number of tenants or queues that one worker lists.
 pub const WORKER_NAMES_MAX: usize = 1_000;
 /// Default size limit for messages to a worker, which is the default receive limit of gRPC libraries.

@@ -39,6 +39,7 @@ macro_rules! call_table {
                 call delete_jobs(DeleteJobsRequest) -> DeleteJobsResponse;
                 // WorkerService
                 call list_workers(ListWorkersRequest) -> ListWorkersResponse;
+                call get_worker(GetWorkerRequest) -> GetWorkerResponse;
                 call drain_worker(DrainWorkerRequest) -> DrainWorkerResponse;
                 // QueueService
                 call list_queues(ListQueuesRequest) -> ListQueuesResponse;

@@ -57,6 +57,35 @@ def test_rule_22_abandoned_handlers_do_not_hold_the_worker(connect, gate):
     assert not any(session.reported(attempt) for attempt in abandoned)
 
 
+def abandoned_lists(session):
+    """Returns every list of abandoned attempts that the worker has sent on the session."""
+    return [
+        [(item.job_id, item.fence, item.tenant, item.kind, item.slots) for item in frame.abandoned.attempts]
+        for frame in session.frames
+        if frame.HasField("abandoned")
+    ]
+
+
+def test_rule_22_abandoned_attempts_are_reported_when_they_change(node, connect, gate):
+    worker, session = connect(slots=4, grace=600)
+    held = worker.start(session, do("hold", str(gate)))
+    session.round_trip()
+    assert not abandoned_lists(session)
+
+    expected = [(held.id, held.fence, held.tenant, held.kind, 1)]
+    session.stop(held, "LEASE_LOST")
+    eventually("the abandoned attempt is reported", lambda: abandoned_lists(session))
+    session.round_trip()
+    assert abandoned_lists(session) == [expected]
+
+    session.close()
+    successor = node.next_session()
+    eventually("the new session receives the list", lambda: abandoned_lists(successor))
+    gate.touch()
+    eventually("the list is cleared", lambda: len(abandoned_lists(successor)) > 1)
+    assert abandoned_lists(successor) == [expected, []]
+
+
 def status(address, path):
     """Returns the status of a health check, or `None` if nothing listens yet. A failed check must give a reason."""
     with contextlib.closing(http.client.HTTPConnection(address, timeout=TIMEOUT)) as connection:

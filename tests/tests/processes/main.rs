@@ -1,5 +1,6 @@
 //! Tests with real `muster server` processes. They share one binary to save compile and link time.
 
+mod abandoned;
 mod addresses;
 mod admin;
 mod agreement;

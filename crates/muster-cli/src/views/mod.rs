@@ -1,5 +1,6 @@
 //! Formats jobs, queues, schedules and the other API objects for the CLI, as tables, detail pages and JSON.
 
+pub(crate) mod abandoned;
 pub(crate) mod alerts;
 pub(crate) mod batches;
 pub(crate) mod cluster;

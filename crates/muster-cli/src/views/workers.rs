@@ -2,13 +2,14 @@
 
 use std::time::SystemTime;
 
-use muster_client::WorkerInfo;
+use muster_client::{WorkerDetails, WorkerInfo};
 use serde_json::{Value, json};
 
 use crate::output::human;
 use crate::output::json::instant;
+use crate::views::abandoned;
 
-pub(crate) const HEADINGS: [&str; 10] = [
+const HEADINGS: [&str; 10] = [
     "WORKER",
     "NODE",
     "TENANTS",
@@ -21,7 +22,21 @@ pub(crate) const HEADINGS: [&str; 10] = [
     "SESSION",
 ];
 
-pub(crate) fn row(worker: &WorkerInfo, now: SystemTime) -> Vec<String> {
+/// Returns the headings and rows of the list of workers. The column `ABANDONED` is present only if a worker has
+/// abandoned attempts.
+pub(crate) fn table(workers: &[WorkerDetails], now: SystemTime) -> (Vec<&'static str>, Vec<Vec<String>>) {
+    let has_abandoned = workers.iter().any(|details| !details.abandoned.is_empty());
+    let mut headings = HEADINGS.to_vec();
+    headings.extend(has_abandoned.then_some("ABANDONED"));
+    let cells = |details: &WorkerDetails| {
+        let mut cells = row(&details.worker, now);
+        cells.extend(has_abandoned.then(|| abandoned::list(&details.abandoned)));
+        cells
+    };
+    (headings, workers.iter().map(cells).collect())
+}
+
+fn row(worker: &WorkerInfo, now: SystemTime) -> Vec<String> {
     let list = |names: &[String]| {
         if names.is_empty() {
             "all".to_owned()
@@ -61,7 +76,8 @@ fn free_slots(worker: &WorkerInfo) -> String {
     }
 }
 
-pub(crate) fn json(worker: &WorkerInfo) -> Value {
+pub(crate) fn json(details: &WorkerDetails) -> Value {
+    let worker = &details.worker;
     json!({
         "session_id": worker.session_id,
         "name": worker.name,
@@ -77,5 +93,6 @@ pub(crate) fn json(worker: &WorkerInfo) -> Value {
         "slots": worker.slots,
         "gathers": worker.gathers,
         "drained": worker.drained,
+        "abandoned": abandoned::json(&details.abandoned),
     })
 }

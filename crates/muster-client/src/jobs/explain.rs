@@ -45,6 +45,19 @@ pub struct JobExplanation {
     pub gatherer: Option<AttemptHolder>,
 }
 
+/// Explains why a job is not running, including problems with its workers. Returned by [`Client::diagnose`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobDiagnosis {
+    /// The conditions that prevent the job from starting.
+    pub explanation: JobExplanation,
+    /// The reason and the remedy, if workers for the job's kind are connected but do not receive it.
+    pub routing: Option<v1::RoutingProblem>,
+    /// If the job is waiting for a free slot, up to 100 attempts that have ended, but whose handlers still occupy
+    /// slots on the workers that accept the job.
+    pub abandoned: Vec<v1::AbandonedAttempt>,
+}
+
 /// One condition that prevents a job from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -412,20 +425,27 @@ fn session(holder: v1::AttemptHolder) -> AttemptHolder {
 impl Client {
     /// Explains why a job is not running, and estimates its start time if possible.
     pub async fn explain(&self, id: JobId) -> Result<JobExplanation> {
-        Ok(self.explain_with_routing(id).await?.0)
+        Ok(self.diagnose(id).await?.explanation)
     }
 
     /// Like [`Client::explain`]. Also returns the reason and the remedy if workers for the job's kind are connected but do not
     /// receive it. A cluster of release 0.3 reports no such problem.
     pub async fn explain_with_routing(&self, id: JobId) -> Result<(JobExplanation, Option<v1::RoutingProblem>)> {
-        Ok(self.read_explanation(id, Consistency::Linearizable).await?.0)
+        let diagnosis = self.diagnose(id).await?;
+        Ok((diagnosis.explanation, diagnosis.routing))
     }
 
-    pub(crate) async fn read_explanation(
+    /// Like [`Client::explain`], but includes routing problems and abandoned attempts. A cluster of release 0.3 reports
+    /// neither.
+    pub async fn diagnose(&self, id: JobId) -> Result<JobDiagnosis> {
+        Ok(self.read_diagnosis(id, Consistency::Linearizable).await?.0)
+    }
+
+    pub(crate) async fn read_diagnosis(
         &self,
         id: JobId,
         consistency: Consistency,
-    ) -> Result<WithFreshness<(JobExplanation, Option<v1::RoutingProblem>)>> {
+    ) -> Result<WithFreshness<JobDiagnosis>> {
         let message = v1::ExplainJobRequest {
             id: id.to_string(),
             consistency: consistency.to_proto(),
@@ -433,8 +453,13 @@ impl Client {
         let mut response = self
             .read(consistency, rpc!(JobServiceClient::explain_job), message)
             .await?;
-        let (freshness, routing) = (response.freshness.take(), response.routing.take());
+        let freshness = response.freshness.take();
         let job = self.require_job(response.job.take())?;
-        Ok(((explanation(job, response), routing), freshness))
+        let diagnosis = JobDiagnosis {
+            routing: response.routing.take(),
+            abandoned: std::mem::take(&mut response.abandoned),
+            explanation: explanation(job, response),
+        };
+        Ok((diagnosis, freshness))
     }
 }

@@ -8,12 +8,12 @@ use crate::client::Client;
 use crate::error::Result;
 use crate::history::JobSearch;
 use crate::jobs::ListJobs;
-use crate::jobs::explain::JobExplanation;
+use crate::jobs::explain::{JobDiagnosis, JobExplanation};
 use crate::jobs::id::JobId;
 use crate::jobs::views::{JobInfo, JobPage, time};
 use crate::queues::QueueInfo;
 use crate::tenants::TenantInfo;
-use crate::workers::WorkerInfo;
+use crate::workers::{WorkerDetails, WorkerInfo};
 
 /// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,14 +112,13 @@ impl StaleReads<'_> {
 
     /// Explains why a job is not running, based on the node's local state.
     pub async fn explain(&self, id: JobId) -> Result<Stale<JobExplanation>> {
-        let ((explained, _), freshness) = self.client.read_explanation(id, Consistency::Stale).await?;
-        Ok(Stale::new((explained, freshness)))
+        let (diagnosis, freshness) = self.client.read_diagnosis(id, Consistency::Stale).await?;
+        Ok(Stale::new((diagnosis.explanation, freshness)))
     }
 
-    /// Like [`Client::explain_with_routing`], based on the node's local state.
-    pub async fn explain_with_routing(&self, id: JobId) -> Result<Stale<(JobExplanation, Option<v1::RoutingProblem>)>> {
-        let explained = self.client.read_explanation(id, Consistency::Stale).await;
-        explained.map(Stale::new)
+    /// Like [`Client::diagnose`], based on the node's local state.
+    pub async fn diagnose(&self, id: JobId) -> Result<Stale<JobDiagnosis>> {
+        self.client.read_diagnosis(id, Consistency::Stale).await.map(Stale::new)
     }
 
     /// Returns a page of the tenant's jobs. Successive pages may come from different nodes.
@@ -159,6 +158,13 @@ impl StaleReads<'_> {
 
     /// Lists the open worker sessions.
     pub async fn workers(&self) -> Result<Stale<Vec<WorkerInfo>>> {
+        let (workers, freshness) = self.client.read_workers(Consistency::Stale).await?;
+        let workers = workers.into_iter().map(|details| details.worker).collect();
+        Ok(Stale::new((workers, freshness)))
+    }
+
+    /// Like [`Client::worker_details`], based on the node's local state.
+    pub async fn worker_details(&self) -> Result<Stale<Vec<WorkerDetails>>> {
         self.client.read_workers(Consistency::Stale).await.map(Stale::new)
     }
 }

@@ -400,6 +400,7 @@ impl MainLoop {
             _ => {}
         }
         self.pool.set_blocked(blocked);
+        self.pool.update_abandoned();
         let overdue = self.pool.describe_overdue(self.worker.stuck_after);
         if let Some(reason) = &overdue {
             if matches!(self.phase, Phase::Working) && self.pool.is_stuck(self.worker.stuck_after) {

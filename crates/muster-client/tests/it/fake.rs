@@ -717,6 +717,10 @@ impl WorkerService for Service {
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 
+    async fn get_worker(&self, _: Request<v1::GetWorkerRequest>) -> Result<Response<v1::GetWorkerResponse>, Status> {
+        Err(Status::unimplemented("not scripted"))
+    }
+
     async fn list_workers(
         &self,
         _: Request<v1::ListWorkersRequest>,

@@ -5,6 +5,7 @@ mod kinds;
 mod limits;
 pub(crate) mod load;
 mod orders;
+mod workers;
 
 use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Bound::{Excluded, Unbounded};

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_core::SessionId;
+use muster_raft::AbandonedAttempt;
 
 use super::shared::SharedSession;
 use super::types::{SessionEnd, SessionInput, SessionOutput};
@@ -108,6 +109,11 @@ impl SessionSender {
         } else {
             Err(SessionOver)
         }
+    }
+
+    /// Replaces the worker's abandoned attempts, which this node stores in memory for diagnosis.
+    pub fn set_abandoned(&self, attempts: Vec<AbandonedAttempt>) {
+        self.link.set_abandoned(attempts);
     }
 
     /// Completes when the session has ended.

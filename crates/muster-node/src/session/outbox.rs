@@ -21,6 +21,8 @@ const NOTICES_MAX: usize = 10_000;
 const NOTICE_BYTES: usize = 64;
 /// An upper bound on the framing overhead of a message.
 const FRAMING: usize = 64;
+/// The number of finished attempts that a session remembers for diagnosis.
+const RECENT_MAX: usize = 50;
 
 /// The effects of one log entry on a worker session: new jobs, attempts to stop, and whether the session was closed or
 /// drained.
@@ -50,6 +52,8 @@ pub(crate) struct Outbox {
     acks: VecDeque<ReportAck>,
     stops: VecDeque<Stop>,
     held: HashMap<LeaseId, Held>,
+    /// The most recently finished attempts, oldest first.
+    recent: VecDeque<(JobId, LeaseId)>,
     /// The leases of jobs that could not be delivered to the worker, until the report that ends their attempt is
     /// committed. The worker never learns of these leases.
     unsent: HashSet<LeaseId>,
@@ -82,6 +86,7 @@ impl Outbox {
             acks: VecDeque::new(),
             stops: VecDeque::new(),
             held: HashMap::new(),
+            recent: VecDeque::new(),
             unsent: HashSet::new(),
             to_download: VecDeque::new(),
             awaiting_payload: HashSet::new(),
@@ -115,7 +120,7 @@ impl Outbox {
         for stop in stops {
             let known = match stop.reason {
                 StopReason::Cancel => self.held.contains_key(&stop.lease),
-                StopReason::LeaseLost => self.held.remove(&stop.lease).is_some(),
+                StopReason::LeaseLost => self.release(stop.lease).is_some(),
             };
             if known {
                 self.stops.push_back(stop);
@@ -123,10 +128,25 @@ impl Outbox {
         }
     }
 
+    /// Removes a lease that the worker holds, and records its attempt as finished.
+    fn release(&mut self, lease: LeaseId) -> Option<Held> {
+        let held = self.held.remove(&lease)?;
+        if self.recent.len() == RECENT_MAX {
+            self.recent.pop_front();
+        }
+        self.recent.push_back((held.job, lease));
+        Some(held)
+    }
+
+    /// Returns the most recently finished attempts, newest first.
+    pub(crate) fn recent(&self) -> Vec<(JobId, LeaseId)> {
+        self.recent.iter().rev().copied().collect()
+    }
+
     /// Queues a request for the worker to stop an attempt whose lease is lost, even if the lease was not delivered
     /// through this session.
     pub(crate) fn notify_lease_lost(&mut self, job: JobId, lease: LeaseId) {
-        self.held.remove(&lease);
+        self.release(lease);
         let reason = StopReason::LeaseLost;
         let stop = Stop { job, lease, reason };
         if !self.closed && !self.stops.contains(&stop) {
@@ -142,7 +162,7 @@ impl Outbox {
             if self.unsent.remove(&ack.lease) {
                 continue;
             }
-            if let Some(held) = self.held.remove(&ack.lease) {
+            if let Some(held) = self.release(ack.lease) {
                 runs.push(now.saturating_duration_since(held.since));
             }
             self.acks.push_back(ack);
@@ -337,6 +357,15 @@ mod tests {
             .map(|output| (output.jobs.len(), output.stops.len()))
             .collect();
         assert_eq!(sizes, [(2, 0), (2, 0), (1, 1)]);
+    }
+
+    #[test]
+    fn recent_attempts_are_bounded_and_newest_first() {
+        let mut outbox = Outbox::new(usize::MAX);
+        let jobs = (1..=61).map(|index| assignment(index, 0)).collect();
+        outbox.deliver(jobs, (1..=60).map(stop).collect(), Instant::now());
+        let recent: Vec<_> = outbox.recent().iter().map(|(_, lease)| lease.index).collect();
+        assert_eq!(recent, (11..=60).rev().collect::<Vec<u64>>());
     }
 
     #[test]

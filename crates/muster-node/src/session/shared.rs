@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use muster_core::{Assignment, AttemptReport, JobId, LeaseId, LogIndex, SessionId};
 use muster_failpoint::failpoint;
+use muster_raft::AbandonedAttempt;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
@@ -62,6 +63,8 @@ pub(crate) struct SharedSession {
     open: AtomicBool,
     /// The deadline for the worker to move to another node, which is set when this node is drained.
     leave_by: Mutex<Option<Instant>>,
+    /// The abandoned attempts that the worker last reported.
+    abandoned: Mutex<Vec<AbandonedAttempt>>,
     departure: OnceLock<Departure>,
     end: watch::Sender<Option<SessionEnd>>,
 }
@@ -87,6 +90,7 @@ impl SharedSession {
             last_renewed: AtomicU64::new(0),
             open: AtomicBool::new(false),
             leave_by: Mutex::new(None),
+            abandoned: Mutex::default(),
             departure: OnceLock::new(),
             end: watch::Sender::new(None),
         }
@@ -411,6 +415,23 @@ impl SharedSession {
             stops,
             ..Delivery::default()
         });
+    }
+
+    // ---- diagnosis ----
+
+    pub(crate) fn set_abandoned(&self, attempts: Vec<AbandonedAttempt>) {
+        *self.abandoned.lock() = attempts;
+    }
+
+    /// Returns the abandoned attempts that the worker last reported, each with this session's id.
+    pub(crate) fn abandoned(&self) -> Vec<(SessionId, AbandonedAttempt)> {
+        let attempts = self.abandoned.lock();
+        attempts.iter().map(|attempt| (self.id, attempt.clone())).collect()
+    }
+
+    /// Returns the session's most recently finished attempts, newest first.
+    pub(crate) fn recent(&self) -> Vec<(JobId, LeaseId)> {
+        self.outbox.lock().recent()
     }
 
     // ---- heartbeats and renewal ----

@@ -4,6 +4,7 @@
 //! connection when no data moves, which ends its streams. Only short requests have deadlines.
 
 mod acknowledgements;
+mod attempts;
 mod channels;
 mod client;
 mod forwarded;
@@ -16,6 +17,8 @@ mod transfer;
 
 use std::time::Duration;
 
+pub(crate) use attempts::request_session_attempts;
+pub use attempts::{AbandonedAttempt, SessionAttempts};
 pub(crate) use channels::{Channels, Client, Lane};
 pub(crate) use client::Network;
 pub(crate) use guard::{Caller, Guard};

@@ -26,7 +26,7 @@ use crate::cluster::rollback_detection::SeenPositions;
 use crate::convert::{self, Malformed};
 use crate::membership;
 use crate::peer::transfer;
-use crate::peer::{Caller, GROUP, MemberStatus, forwarded, joins};
+use crate::peer::{Caller, GROUP, MemberStatus, attempts, forwarded, joins};
 use crate::proposer::{Admission, Call};
 use crate::reads::ReadCall;
 use crate::sink::ApplySink;
@@ -587,6 +587,16 @@ impl Peer for PeerServer {
         }))
     }
 
+    async fn session_attempts(
+        &self,
+        request: Request<wire::SessionAttemptsRequest>,
+    ) -> Result<Response<wire::SessionAttemptsReply>, Status> {
+        let request = request.into_inner();
+        let (running, _) = self.admit(request.header)?;
+        let found = running.sink.session_attempts(request.session.map(session_in));
+        Ok(Response::new(attempts::attempts_out(&found)))
+    }
+
     async fn log_end(&self, request: Request<wire::LogEndRequest>) -> Result<Response<wire::LogEndReply>, Status> {
         let (running, _) = self.admit(request.into_inner().header)?;
         failpoint!("peer.log_end.received", stopped);
@@ -598,7 +608,7 @@ impl Peer for PeerServer {
     }
 }
 
-fn session_in(id: wire::SessionId) -> SessionId {
+pub(super) fn session_in(id: wire::SessionId) -> SessionId {
     SessionId(u128::from(id.high) << 64 | u128::from(id.low))
 }
 

@@ -22,4 +22,6 @@ pub(crate) use jobs::{
 pub(crate) use limits::{level, limit, rate};
 pub(crate) use tenants::{held_order, kind_of, queue, retention, tenant};
 pub(crate) use time::{TimeOfDay, duration, millis, some_millis, timestamp};
-pub(crate) use workers::{ack, leased, session_id, unroutable, worker, worker_match};
+pub(crate) use workers::{
+    ack, finished_attempt, leased, running_attempt, session_id, unroutable, worker, worker_match,
+};

@@ -1,11 +1,13 @@
 //! Converts workers, their leases and the replies to their reports to protobuf.
 
-use muster_core::{JobId, KindVersions, Name, ReportReply, SessionView, Timestamp, UnroutableView, WorkerMatch};
+use muster_core::{
+    JobId, JobRow, KindVersions, LeaseId, Name, ReportReply, SessionView, Timestamp, UnroutableView, WorkerMatch,
+};
 use muster_proto::v1;
 
 use super::jobs::{id, ordering_key, pairs, parent, payload, sequence, state, steps};
 use super::time::{TimeOfDay, millis, some_millis};
-use super::{events, routing};
+use super::{attempts, events, routing};
 
 /// Converts the numbers of worker sessions that meet each of a job's requirements to protobuf.
 pub(crate) fn worker_match(workers: &WorkerMatch) -> v1::WorkerMatch {
@@ -65,6 +67,33 @@ pub(crate) fn worker(view: &SessionView, time: TimeOfDay) -> v1::WorkerInfo {
         slots: class.slots,
         gathers: row.gathers.map_or(0, |gathers| gathers.slots),
         drained: row.drained,
+        abandoned: Vec::new(),
+    }
+}
+
+/// Converts the current attempt of a job. Returns `None` if the job is not running.
+pub(crate) fn running_attempt(row: &JobRow) -> Option<v1::WorkerAttempt> {
+    let attempt = v1::Attempt {
+        number: row.attempts,
+        fence: row.lease.as_ref()?.id.fence(),
+        started_at: TimeOfDay(row.clock_offset).of(row.started_at),
+        ..v1::Attempt::default()
+    };
+    Some(worker_attempt(row, attempt))
+}
+
+/// Converts the finished attempt that ran under `lease`. Returns `None` if the job has no record of it.
+pub(crate) fn finished_attempt(row: &JobRow, lease: LeaseId) -> Option<v1::WorkerAttempt> {
+    let mut finished = attempts::ended(row).into_iter();
+    let attempt = finished.find(|attempt| attempt.fence == lease.fence())?;
+    Some(worker_attempt(row, v1::Attempt { log: None, ..attempt }))
+}
+
+fn worker_attempt(row: &JobRow, attempt: v1::Attempt) -> v1::WorkerAttempt {
+    v1::WorkerAttempt {
+        job_id: row.spec.id.to_string(),
+        kind: row.spec.kind.to_string(),
+        attempt: Some(attempt),
     }
 }
 

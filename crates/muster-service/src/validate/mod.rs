@@ -25,4 +25,4 @@ pub(crate) use field::{
 pub(crate) use job::{Context, job_spec, ordering_key, priority, states, template};
 pub(crate) use limit::{level, limit, limit_key, limiter_name, rate_limit, selector};
 pub(crate) use tenant::{create_tenant, update_tenant};
-pub(crate) use worker::{fetch, frame, hello, note, unary_report};
+pub(crate) use worker::{abandoned, fetch, frame, hello, note, unary_report};

@@ -7,6 +7,7 @@ use muster_core::{
 };
 use muster_node::{SessionHello, SessionInput};
 use muster_proto::v1;
+use muster_raft::AbandonedAttempt;
 
 use super::field;
 use super::limit::limit_key;
@@ -14,8 +15,8 @@ use super::log::new_lines;
 use crate::bounds::{
     CHECKPOINT_BYTES_MAX, CREDITS_MAX, ERROR_CLASS_BYTES_MAX, ERROR_DETAILS_BYTES_MAX, ERROR_MESSAGE_BYTES_MAX,
     FETCH_SLOTS_MAX, MESSAGE_BYTES_MAX, PROGRESS_MESSAGE_BYTES_MAX, PROGRESS_UNIT_BYTES_MAX, RESULT_BYTES_MAX,
-    SESSION_TTL_DEFAULT, SESSION_TTL_MAX, SESSION_TTL_MIN, SPAN_MAX, WORKER_KINDS_MAX, WORKER_MESSAGE_BYTES_DEFAULT,
-    WORKER_MESSAGE_BYTES_MIN, WORKER_NAME_BYTES_MAX, WORKER_NAMES_MAX,
+    SESSION_TTL_DEFAULT, SESSION_TTL_MAX, SESSION_TTL_MIN, SPAN_MAX, WORKER_ATTEMPTS_MAX, WORKER_KINDS_MAX,
+    WORKER_MESSAGE_BYTES_DEFAULT, WORKER_MESSAGE_BYTES_MIN, WORKER_NAME_BYTES_MAX, WORKER_NAMES_MAX,
 };
 use crate::errors::Reason;
 use crate::errors::Violation;
@@ -187,6 +188,22 @@ pub(crate) fn frame(frame: v1::WorkerFrame) -> SessionInput {
         quiet: frame.quiet,
         bye: frame.bye,
     }
+}
+
+/// Converts the abandoned attempts that a worker reports. Invalid and excess entries are dropped, because an error
+/// would end the stream.
+pub(crate) fn abandoned(reported: &v1::AbandonedAttempts) -> Vec<AbandonedAttempt> {
+    let convert = |given: &v1::AbandonedAttempt| {
+        Some(AbandonedAttempt {
+            job: given.job_id.parse().ok()?,
+            lease: LeaseId::from_fence(given.fence),
+            tenant: field::name("tenant", &given.tenant).ok()?,
+            kind: field::name("kind", &given.kind).ok()?,
+            slots: given.slots.clamp(1, CREDITS_MAX),
+        })
+    };
+    let attempts = reported.attempts.iter().take(WORKER_ATTEMPTS_MAX);
+    attempts.filter_map(convert).collect()
 }
 
 /// Converts the report of an attempt's outcome from a worker's stream. An invalid report becomes a failed attempt, with

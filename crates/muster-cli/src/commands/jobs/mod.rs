@@ -332,16 +332,13 @@ async fn explain(run: &Run, id: JobId, stale: Stale) -> Result<(), Failure> {
     let failed = |error| Failure::new(format!("explain job {id}"), error);
     let now = SystemTime::now();
     if stale.stale {
-        let found = run.client.stale().explain_with_routing(id).await.map_err(failed)?;
-        let (explained, problem) = &found.value;
-        let page = explain::page(explained, problem.as_ref(), now);
-        run.output
-            .stale_text(explain::json(explained, problem.as_ref()), &page, &found);
+        let found = run.client.stale().diagnose(id).await.map_err(failed)?;
+        let (value, page) = explain::diagnosis(&found.value, now);
+        run.output.stale_text(value, &page, &found);
         return Ok(());
     }
-    let (explained, problem) = run.client.explain_with_routing(id).await.map_err(failed)?;
-    let page = explain::page(&explained, problem.as_ref(), now);
-    run.output.text(explain::json(&explained, problem.as_ref()), &page);
+    let (value, page) = explain::diagnosis(&run.client.diagnose(id).await.map_err(failed)?, now);
+    run.output.text(value, &page);
     Ok(())
 }
 

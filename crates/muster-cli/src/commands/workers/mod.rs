@@ -125,16 +125,14 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     };
     let failed = |error| Failure::new("list the workers", error);
     let (workers, stale) = if stale.stale {
-        let (workers, stale) = run.client.stale().workers().await.map_err(failed)?.split();
+        let (workers, stale) = run.client.stale().worker_details().await.map_err(failed)?.split();
         (workers, Some(stale))
     } else {
-        (run.client.workers().await.map_err(failed)?, None)
+        (run.client.worker_details().await.map_err(failed)?, None)
     };
-    let now = SystemTime::now();
-    let rows = workers.iter().map(|worker| workers::row(worker, now)).collect();
+    let (headings, rows) = workers::table(&workers, SystemTime::now());
     let value = workers.iter().map(workers::json).collect::<Value>();
-    run.output
-        .rows_with_freshness(value, &workers::HEADINGS, rows, stale.as_ref());
+    run.output.rows_with_freshness(value, &headings, rows, stale.as_ref());
     Ok(())
 }
 

@@ -5,8 +5,8 @@ use std::time::SystemTime;
 
 use muster_client::proto::RoutingProblem;
 use muster_client::{
-    AttemptHolder, JobExplanation, JobInfo, JobState, LimitCause, LimitWait, OrderingWait, TenantShare, WaitReason,
-    WorkerMatch,
+    AttemptHolder, JobDiagnosis, JobExplanation, JobInfo, JobState, LimitCause, LimitWait, OrderingWait, TenantShare,
+    WaitReason, WorkerMatch,
 };
 use serde_json::{Value, json};
 
@@ -14,10 +14,24 @@ use crate::input::unique;
 use crate::output::human;
 use crate::output::json::{Json, rfc3339};
 use crate::output::table;
+use crate::views::abandoned;
 use crate::views::events;
 use crate::views::jobs;
 use crate::views::limits;
 use crate::views::routing;
+
+/// Formats the output of `muster job explain` as JSON and as text.
+pub(crate) fn diagnosis(found: &JobDiagnosis, now: SystemTime) -> (Json, String) {
+    let (explained, problem) = (&found.explanation, found.routing.as_ref());
+    let mut text = page(explained, problem, now);
+    if !found.abandoned.is_empty() {
+        let attempts = abandoned::list(&found.abandoned);
+        let line = format!("slots are held by handlers that did not stop when their attempts ended: {attempts}");
+        let _ = write!(text, "\n{}", table::fact("abandoned", line));
+    }
+    let value = json(explained, problem).with("abandoned", abandoned::json(&found.abandoned));
+    (value, text)
+}
 
 /// Formats the explanation of why a job is not running, with one field per line.
 pub(crate) fn page(explained: &JobExplanation, problem: Option<&RoutingProblem>, now: SystemTime) -> String {

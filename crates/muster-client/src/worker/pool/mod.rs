@@ -95,6 +95,9 @@ pub(super) struct Pool {
     isolated: Vec<u64>,
     /// True while the handlers' runtime is unresponsive.
     blocked: bool,
+    /// The abandoned attempts as of the last health check, and whether the current session has yet to receive them.
+    abandoned: Vec<v1::AbandonedAttempt>,
+    abandoned_unsent: bool,
     launcher: Arc<Launcher>,
     /// The attempt outcomes and the number of freed slots (credits) that have not been sent to the node yet.
     reports: Vec<v1::AttemptReport>,
@@ -145,6 +148,8 @@ impl Pool {
             waiting: VecDeque::new(),
             isolated: Vec::new(),
             blocked: false,
+            abandoned: Vec::new(),
+            abandoned_unsent: false,
             launcher: Launcher::new(runtime, Arc::clone(&worker.counters)),
             reports: Vec::new(),
             credits: 0,
@@ -175,6 +180,7 @@ impl Pool {
 
     pub(super) fn has_data_to_send(&self) -> bool {
         !self.reports.is_empty()
+            || self.abandoned_unsent
             || self.credits > 0 && !self.is_paused()
             || self.notes.due_at().is_some_and(|at| at <= Instant::now())
     }
@@ -213,6 +219,7 @@ impl Pool {
     /// checkpoints and log lines for resending.
     pub(super) fn session_opened(&mut self) {
         self.session += 1;
+        self.abandoned_unsent = !self.abandoned.is_empty();
         let waiting: u32 = self.waiting.iter().map(|waiting| waiting.slots).sum();
         self.credits = self.capacity.saturating_sub(self.busy + waiting);
         self.reports
@@ -260,6 +267,9 @@ impl Pool {
             credits,
             quiet: false,
             bye: false,
+            abandoned: std::mem::take(&mut self.abandoned_unsent).then(|| v1::AbandonedAttempts {
+                attempts: self.abandoned.clone(),
+            }),
         }
     }
 

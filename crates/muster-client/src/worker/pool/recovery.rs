@@ -12,6 +12,8 @@ use crate::worker::failure::JobError;
 /// How long before an attempt's timeout the worker reports it as crashed if the handlers' runtime is blocked. The
 /// margin covers the interval between two checks and the delivery of the report.
 const REPORT_MARGIN: Duration = Duration::from_millis(750);
+/// Maximum number of abandoned attempts that the worker reports to its node.
+const ABANDONED_MAX: usize = 100;
 
 impl Pool {
     pub(in crate::worker) fn is_blocked(&self) -> bool {
@@ -47,6 +49,24 @@ impl Pool {
                 JobError::blocked()
             };
             self.report(&context, error.into_outcome(&[]));
+        }
+    }
+
+    /// Queues the list of abandoned attempts for the node if it has changed.
+    pub(in crate::worker) fn update_abandoned(&mut self) {
+        let describe = |running: &Running| v1::AbandonedAttempt {
+            job_id: running.context.job_id().to_string(),
+            fence: running.context.fence(),
+            tenant: running.context.tenant().to_owned(),
+            kind: running.context.kind().to_owned(),
+            slots: running.slots,
+            holder: None,
+        };
+        let abandoned = self.running.values().filter(|running| running.is_abandoned());
+        let abandoned: Vec<_> = abandoned.take(ABANDONED_MAX).map(describe).collect();
+        if abandoned != self.abandoned {
+            self.abandoned = abandoned;
+            self.abandoned_unsent = true;
         }
     }
 

@@ -40,6 +40,10 @@ impl Api {
                 }
             }
         }
+        let lacks_slot = |wait: &v1::WaitReason| matches!(wait.reason, Some(Why::NoSlot(_)));
+        if response.reasons.iter().any(lacks_slot) {
+            response.abandoned = self.abandoned_on_workers_of(id, &caller).await;
+        }
         response.freshness = read.freshness();
         Ok(response)
     }
@@ -73,6 +77,7 @@ impl Api {
             workers: Some(convert::worker_match(&explained.workers)),
             expected_start: explained.expected_start.and_then(|at| self.time_of_day().estimate(at)),
             freshness: None,
+            abandoned: Vec::new(),
             routing: explained
                 .routing
                 .as_ref()

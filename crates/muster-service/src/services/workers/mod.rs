@@ -3,6 +3,7 @@
 pub(crate) mod children;
 pub(crate) mod fetch;
 pub(crate) mod heartbeat;
+pub(crate) mod inspect;
 pub(crate) mod steps;
 pub(crate) mod stream;
 pub(crate) mod suspects;

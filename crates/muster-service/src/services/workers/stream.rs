@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
 use http::HeaderMap;
-use muster_core::{Name, ReportReply, Right, Timestamp, WorkerClass};
+use muster_core::{ReportReply, Right, Timestamp};
 use muster_node::{SessionEnd, SessionInput, SessionOutput, SessionReceiver, SessionSender, StopReason};
 use muster_proto::v1;
 use muster_raft::Raft;
@@ -16,7 +16,7 @@ use super::has_error;
 use crate::api::{Api, WeakApi};
 use crate::bounds::MESSAGE_BYTES_MAX;
 use crate::caller::access::Access;
-use crate::caller::{CallContext, Caller, Frames, ResponseStream};
+use crate::caller::{CallContext, Frames, ResponseStream};
 use crate::errors::{Error, Reason, StreamError, Violation};
 use crate::services::workers::children;
 use crate::{convert, validate};
@@ -111,29 +111,6 @@ impl Api {
             ))
             .boxed())
     }
-
-    pub(crate) async fn list_workers(
-        &self,
-        caller: Caller,
-        request: v1::ListWorkersRequest,
-    ) -> Result<v1::ListWorkersResponse, Error> {
-        let read = self.begin_read(request.consistency, caller.deadline).await?;
-        let (mut sessions, time) = (self.raft().read(muster_core::Core::workers), self.time_of_day());
-        if caller.access.check_all(Right::Read).is_err() {
-            sessions.retain_mut(|view| restrict_to_tenant(&mut view.row.spec.class, &caller.tenant));
-        }
-        Ok(v1::ListWorkersResponse {
-            workers: sessions.iter().map(|view| convert::worker(view, time)).collect(),
-            freshness: read.freshness(),
-        })
-    }
-}
-
-/// Returns whether a worker serves `tenant`, and hides the worker's other tenants.
-fn restrict_to_tenant(class: &mut WorkerClass, tenant: &Name) -> bool {
-    let serves = class.tenants.is_empty() || class.tenants.contains(tenant);
-    class.tenants = vec![tenant.clone()];
-    serves
 }
 
 /// The first error in the worker's request stream.
@@ -155,7 +132,7 @@ async fn read(
             _ = sender.ended() => return,
         };
         let (mut input, children) = match frame {
-            Ok(Some(frame)) => match input(frame) {
+            Ok(Some(frame)) => match input(frame, &sender) {
                 Ok(input) => input,
                 Err(error) => {
                     let _ = failure.set(error.into());
@@ -205,9 +182,14 @@ fn ack_response(ack: v1::ReportAck) -> v1::WorkResponse {
     }
 }
 
-fn input(frame: v1::WorkRequest) -> Result<(SessionInput, children::FrameChildren), Error> {
+/// Converts a worker's frame to the input of its session. Abandoned attempts are stored in the session immediately,
+/// because they are not replicated.
+fn input(frame: v1::WorkRequest, session: &SessionSender) -> Result<(SessionInput, children::FrameChildren), Error> {
     match frame.frame {
         Some(v1::work_request::Frame::Work(mut work)) => {
+            if let Some(abandoned) = &work.abandoned {
+                session.set_abandoned(validate::abandoned(abandoned));
+            }
             let children = children::take_all(&mut work);
             Ok((validate::frame(work), children))
         }

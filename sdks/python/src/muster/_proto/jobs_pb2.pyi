@@ -704,7 +704,7 @@ class ExplainJobRequest(_message.Message):
     def __init__(self, id: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ...) -> None: ...
 
 class ExplainJobResponse(_message.Message):
-    __slots__ = ("job", "reasons", "holder", "position", "share", "workers", "expected_start", "freshness", "gatherer", "backlog", "routing")
+    __slots__ = ("job", "reasons", "holder", "position", "share", "workers", "expected_start", "freshness", "gatherer", "backlog", "routing", "abandoned")
     JOB_FIELD_NUMBER: _ClassVar[int]
     REASONS_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
@@ -716,6 +716,7 @@ class ExplainJobResponse(_message.Message):
     GATHERER_FIELD_NUMBER: _ClassVar[int]
     BACKLOG_FIELD_NUMBER: _ClassVar[int]
     ROUTING_FIELD_NUMBER: _ClassVar[int]
+    ABANDONED_FIELD_NUMBER: _ClassVar[int]
     job: Job
     reasons: _containers.RepeatedCompositeFieldContainer[WaitReason]
     holder: AttemptHolder
@@ -727,7 +728,24 @@ class ExplainJobResponse(_message.Message):
     gatherer: AttemptHolder
     backlog: Backlog
     routing: RoutingProblem
-    def __init__(self, job: _Optional[_Union[Job, _Mapping]] = ..., reasons: _Optional[_Iterable[_Union[WaitReason, _Mapping]]] = ..., holder: _Optional[_Union[AttemptHolder, _Mapping]] = ..., position: _Optional[_Union[LanePosition, _Mapping]] = ..., share: _Optional[_Union[TenantShare, _Mapping]] = ..., workers: _Optional[_Union[WorkerMatch, _Mapping]] = ..., expected_start: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., freshness: _Optional[_Union[Freshness, _Mapping]] = ..., gatherer: _Optional[_Union[AttemptHolder, _Mapping]] = ..., backlog: _Optional[_Union[Backlog, _Mapping]] = ..., routing: _Optional[_Union[RoutingProblem, _Mapping]] = ...) -> None: ...
+    abandoned: _containers.RepeatedCompositeFieldContainer[AbandonedAttempt]
+    def __init__(self, job: _Optional[_Union[Job, _Mapping]] = ..., reasons: _Optional[_Iterable[_Union[WaitReason, _Mapping]]] = ..., holder: _Optional[_Union[AttemptHolder, _Mapping]] = ..., position: _Optional[_Union[LanePosition, _Mapping]] = ..., share: _Optional[_Union[TenantShare, _Mapping]] = ..., workers: _Optional[_Union[WorkerMatch, _Mapping]] = ..., expected_start: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., freshness: _Optional[_Union[Freshness, _Mapping]] = ..., gatherer: _Optional[_Union[AttemptHolder, _Mapping]] = ..., backlog: _Optional[_Union[Backlog, _Mapping]] = ..., routing: _Optional[_Union[RoutingProblem, _Mapping]] = ..., abandoned: _Optional[_Iterable[_Union[AbandonedAttempt, _Mapping]]] = ...) -> None: ...
+
+class AbandonedAttempt(_message.Message):
+    __slots__ = ("job_id", "fence", "tenant", "kind", "slots", "holder")
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    FENCE_FIELD_NUMBER: _ClassVar[int]
+    TENANT_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    SLOTS_FIELD_NUMBER: _ClassVar[int]
+    HOLDER_FIELD_NUMBER: _ClassVar[int]
+    job_id: str
+    fence: int
+    tenant: str
+    kind: str
+    slots: int
+    holder: AttemptHolder
+    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., tenant: _Optional[str] = ..., kind: _Optional[str] = ..., slots: _Optional[int] = ..., holder: _Optional[_Union[AttemptHolder, _Mapping]] = ...) -> None: ...
 
 class RoutingProblem(_message.Message):
     __slots__ = ("cause", "kind", "build", "fallback_at", "reason", "remedy")

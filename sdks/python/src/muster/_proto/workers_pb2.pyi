@@ -69,18 +69,26 @@ class WorkerKind(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., min_version: _Optional[int] = ..., max_version: _Optional[int] = ...) -> None: ...
 
 class WorkerFrame(_message.Message):
-    __slots__ = ("reports", "credits", "quiet", "bye", "notes")
+    __slots__ = ("reports", "credits", "quiet", "bye", "notes", "abandoned")
     REPORTS_FIELD_NUMBER: _ClassVar[int]
     CREDITS_FIELD_NUMBER: _ClassVar[int]
     QUIET_FIELD_NUMBER: _ClassVar[int]
     BYE_FIELD_NUMBER: _ClassVar[int]
     NOTES_FIELD_NUMBER: _ClassVar[int]
+    ABANDONED_FIELD_NUMBER: _ClassVar[int]
     reports: _containers.RepeatedCompositeFieldContainer[AttemptReport]
     credits: int
     quiet: bool
     bye: bool
     notes: _containers.RepeatedCompositeFieldContainer[JobNote]
-    def __init__(self, reports: _Optional[_Iterable[_Union[AttemptReport, _Mapping]]] = ..., credits: _Optional[int] = ..., quiet: bool = ..., bye: bool = ..., notes: _Optional[_Iterable[_Union[JobNote, _Mapping]]] = ...) -> None: ...
+    abandoned: AbandonedAttempts
+    def __init__(self, reports: _Optional[_Iterable[_Union[AttemptReport, _Mapping]]] = ..., credits: _Optional[int] = ..., quiet: bool = ..., bye: bool = ..., notes: _Optional[_Iterable[_Union[JobNote, _Mapping]]] = ..., abandoned: _Optional[_Union[AbandonedAttempts, _Mapping]] = ...) -> None: ...
+
+class AbandonedAttempts(_message.Message):
+    __slots__ = ("attempts",)
+    ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    attempts: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.AbandonedAttempt]
+    def __init__(self, attempts: _Optional[_Iterable[_Union[_jobs_pb2.AbandonedAttempt, _Mapping]]] = ...) -> None: ...
 
 class JobNote(_message.Message):
     __slots__ = ("job_id", "fence", "checkpoint", "progress", "checkpoint_json", "log")
@@ -401,7 +409,7 @@ class ListWorkersResponse(_message.Message):
     def __init__(self, workers: _Optional[_Iterable[_Union[WorkerInfo, _Mapping]]] = ..., freshness: _Optional[_Union[_jobs_pb2.Freshness, _Mapping]] = ...) -> None: ...
 
 class WorkerInfo(_message.Message):
-    __slots__ = ("session_id", "name", "node_id", "tenants", "queues", "kinds", "labels", "opened_at", "running", "credits", "quiet", "slots", "gathers", "drained")
+    __slots__ = ("session_id", "name", "node_id", "tenants", "queues", "kinds", "labels", "opened_at", "running", "credits", "quiet", "slots", "gathers", "drained", "abandoned")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -423,6 +431,7 @@ class WorkerInfo(_message.Message):
     SLOTS_FIELD_NUMBER: _ClassVar[int]
     GATHERS_FIELD_NUMBER: _ClassVar[int]
     DRAINED_FIELD_NUMBER: _ClassVar[int]
+    ABANDONED_FIELD_NUMBER: _ClassVar[int]
     session_id: str
     name: str
     node_id: int
@@ -437,7 +446,40 @@ class WorkerInfo(_message.Message):
     slots: int
     gathers: int
     drained: bool
-    def __init__(self, session_id: _Optional[str] = ..., name: _Optional[str] = ..., node_id: _Optional[int] = ..., tenants: _Optional[_Iterable[str]] = ..., queues: _Optional[_Iterable[str]] = ..., kinds: _Optional[_Iterable[_Union[WorkerKind, _Mapping]]] = ..., labels: _Optional[_Mapping[str, str]] = ..., opened_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., running: _Optional[int] = ..., credits: _Optional[int] = ..., quiet: bool = ..., slots: _Optional[int] = ..., gathers: _Optional[int] = ..., drained: bool = ...) -> None: ...
+    abandoned: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.AbandonedAttempt]
+    def __init__(self, session_id: _Optional[str] = ..., name: _Optional[str] = ..., node_id: _Optional[int] = ..., tenants: _Optional[_Iterable[str]] = ..., queues: _Optional[_Iterable[str]] = ..., kinds: _Optional[_Iterable[_Union[WorkerKind, _Mapping]]] = ..., labels: _Optional[_Mapping[str, str]] = ..., opened_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., running: _Optional[int] = ..., credits: _Optional[int] = ..., quiet: bool = ..., slots: _Optional[int] = ..., gathers: _Optional[int] = ..., drained: bool = ..., abandoned: _Optional[_Iterable[_Union[_jobs_pb2.AbandonedAttempt, _Mapping]]] = ...) -> None: ...
+
+class GetWorkerRequest(_message.Message):
+    __slots__ = ("session_id", "consistency")
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    session_id: str
+    consistency: _jobs_pb2.Consistency
+    def __init__(self, session_id: _Optional[str] = ..., consistency: _Optional[_Union[_jobs_pb2.Consistency, str]] = ...) -> None: ...
+
+class GetWorkerResponse(_message.Message):
+    __slots__ = ("worker", "running", "recent", "incomplete", "freshness")
+    WORKER_FIELD_NUMBER: _ClassVar[int]
+    RUNNING_FIELD_NUMBER: _ClassVar[int]
+    RECENT_FIELD_NUMBER: _ClassVar[int]
+    INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
+    FRESHNESS_FIELD_NUMBER: _ClassVar[int]
+    worker: WorkerInfo
+    running: _containers.RepeatedCompositeFieldContainer[WorkerAttempt]
+    recent: _containers.RepeatedCompositeFieldContainer[WorkerAttempt]
+    incomplete: bool
+    freshness: _jobs_pb2.Freshness
+    def __init__(self, worker: _Optional[_Union[WorkerInfo, _Mapping]] = ..., running: _Optional[_Iterable[_Union[WorkerAttempt, _Mapping]]] = ..., recent: _Optional[_Iterable[_Union[WorkerAttempt, _Mapping]]] = ..., incomplete: bool = ..., freshness: _Optional[_Union[_jobs_pb2.Freshness, _Mapping]] = ...) -> None: ...
+
+class WorkerAttempt(_message.Message):
+    __slots__ = ("job_id", "kind", "attempt")
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    job_id: str
+    kind: str
+    attempt: _jobs_pb2.Attempt
+    def __init__(self, job_id: _Optional[str] = ..., kind: _Optional[str] = ..., attempt: _Optional[_Union[_jobs_pb2.Attempt, _Mapping]] = ...) -> None: ...
 
 class DrainWorkerRequest(_message.Message):
     __slots__ = ("session_id",)

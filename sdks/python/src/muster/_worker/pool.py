@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import itertools
 import logging
 import signal
 import time
@@ -26,6 +27,7 @@ log = logging.getLogger("muster")
 _REPORT_BYTES_MAX = 8 << 20
 _NOTE_BYTES_MAX = 3 << 20
 _REPORTS_MAX = 10_000
+_ABANDONED_MAX = 100
 _NOTE_INTERVAL = 1
 _SUSPECTS_MAX = 10_000
 _SUSPECT_PROCESSES_MAX = 8
@@ -123,6 +125,19 @@ class Pool:
                 size += self._add_note(frame, self._noted.popitem(last=False)[1])
             if not self._noted:
                 self._notes_at = now + _NOTE_INTERVAL
+
+    def fill_abandoned(self, frame: pb.WorkerFrame, sent: list[int]) -> list[int]:
+        """Adds the abandoned attempts unless their fences equal `sent`. Returns their fences."""
+        attempts = list(itertools.islice(self.abandoned, _ABANDONED_MAX))
+        fences = [attempt.fence for attempt in attempts]
+        if fences != sent:
+            frame.abandoned.SetInParent()
+            for attempt in attempts:
+                job = attempt.job
+                frame.abandoned.attempts.add(
+                    job_id=job.id, fence=job.fence, tenant=job.tenant, kind=job.kind, slots=attempt.slots
+                )
+        return fences
 
     @staticmethod
     def _add_note(frame: pb.WorkerFrame, attempt: Attempt) -> int:

@@ -43,6 +43,8 @@ class Session:
         self.writable = True
         #: Credits that the node has received and not used.
         self.credits = 0
+        #: The fences of the abandoned attempts that the node has received.
+        self.abandoned: list[int] = []
         self.quiet = False
         self.said_bye = False
 

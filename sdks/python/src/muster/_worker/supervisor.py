@@ -189,8 +189,10 @@ class Supervisor:
             frame.bye = self._pool.is_settled() and (not current or self._phase is Phase.LEAVING)
         else:
             frame.bye = not self._pool.owes(session)
+        if current and (self._pool.abandoned or session.abandoned):
+            session.abandoned = self._pool.fill_abandoned(frame, session.abandoned)
         news = frame.credits or frame.reports or frame.notes or frame.bye or quiet != session.quiet
-        if news or now >= _heartbeat_at(session):
+        if news or frame.HasField("abandoned") or now >= _heartbeat_at(session):
             session.send(frame)
 
     def _connect(self) -> None:

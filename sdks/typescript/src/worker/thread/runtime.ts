@@ -162,9 +162,10 @@ export class Runtime implements SessionOwner {
     const bye = retiring
       ? session.leases === 0 && reports.length === 0
       : this.#phase === "leaving" && this.pool.isEmpty;
+    const abandoned = retiring ? undefined : this.pool.scheduler.abandoned.take(session);
     const due =
       heartbeatDue || bye || quiet !== session.saidQuiet || credits > 0 || reports.length > 0 || notes.length > 0;
-    return due ? { reports, notes, credits, quiet, bye } : undefined;
+    return due || abandoned ? { reports, notes, credits, quiet, bye, abandoned } : undefined;
   }
 
   async hasLeaderWithout(address: string): Promise<boolean> {

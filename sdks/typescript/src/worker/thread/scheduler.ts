@@ -3,6 +3,7 @@
 import { now } from "../../core/time.js";
 import { Isolation, type LeasedJob } from "../../gen/muster/v1/workers_pb.js";
 import type { Outcome, StopReason } from "../messages.js";
+import { AbandonedAttempts } from "./abandoned.js";
 import type { Lease } from "./lease.js";
 import type { HandlerProcess, Processes } from "./process.js";
 
@@ -23,6 +24,7 @@ interface Placement {
 }
 
 export class Scheduler {
+  readonly abandoned = new AbandonedAttempts();
   readonly #waiting = new Set<Lease>();
   /** The attempts that occupy slots, by fence and by job id. Their lease may be lost or handed back already. */
   readonly #placed = new Map<bigint, Placement>();
@@ -71,7 +73,9 @@ export class Scheduler {
   signal(lease: Lease, reason: StopReason): void {
     const process = this.#placed.get(lease.job.fence)?.process;
     process?.send({ type: "stop", fence: lease.job.fence, reason });
-    if (reason === "leaseLost" && !process?.abandoned.has(lease)) process?.abandoned.set(lease, now());
+    if (reason !== "leaseLost" || !process || process.abandoned.has(lease)) return;
+    process.abandoned.set(lease, now());
+    this.abandoned.add(lease);
   }
 
   /** Frees the slots of an attempt whose handler is no longer running. */
@@ -181,6 +185,7 @@ export class Scheduler {
     this.#placedJobs.delete(lease.job.id);
     this.#placedSlots -= lease.slots;
     this.#starting.delete(placement);
+    this.abandoned.delete(lease);
     process.remove(lease);
   }
 }

@@ -33,6 +33,8 @@ export class Session {
   credits = 0;
   /** Leases of this session whose outcome the cluster has not acknowledged. */
   leases = 0;
+  /** The version of the list of abandoned attempts that the node has received, or 0 if that list is empty. */
+  abandonedVersion = 0;
   saidQuiet = false;
   saidBye = false;
   readonly #connection: Connection;

@@ -6,7 +6,7 @@ import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobu
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Duration, DurationJson, Timestamp, TimestampJson, Value, ValueJson } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_duration, file_google_protobuf_struct, file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
-import type { Consistency, ConsistencyJson, Freshness, FreshnessJson, JobError, JobErrorJson, JobLog, JobLogJson, JobSpec, JobSpecJson, JobState, JobStateJson, Payload, PayloadJson, Progress, ProgressJson, ReceivedEvent, ReceivedEventJson, Step, StepJson } from "./jobs_pb.js";
+import type { AbandonedAttempt, AbandonedAttemptJson, Attempt, AttemptJson, Consistency, ConsistencyJson, Freshness, FreshnessJson, JobError, JobErrorJson, JobLog, JobLogJson, JobSpec, JobSpecJson, JobState, JobStateJson, Payload, PayloadJson, Progress, ProgressJson, ReceivedEvent, ReceivedEventJson, Step, StepJson } from "./jobs_pb.js";
 import { file_muster_v1_jobs } from "./jobs_pb.js";
 import { file_muster_v1_rights } from "./rights_pb.js";
 import type { ParentResult, ParentResultJson } from "./workflows_pb.js";
@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file muster/v1/workers.proto.
  */
 export const file_muster_v1_workers: GenFile = /*@__PURE__*/
-  fileDesc("ChdtdXN0ZXIvdjEvd29ya2Vycy5wcm90bxIJbXVzdGVyLnYxImcKC1dvcmtSZXF1ZXN0EicKBWhlbGxvGAEgASgLMhYubXVzdGVyLnYxLldvcmtlckhlbGxvSAASJgoEd29yaxgCIAEoCzIWLm11c3Rlci52MS5Xb3JrZXJGcmFtZUgAQgcKBWZyYW1lIrgCCgtXb3JrZXJIZWxsbxIMCgRuYW1lGAEgASgJEg8KB3RlbmFudHMYAiADKAkSDgoGcXVldWVzGAMgAygJEiQKBWtpbmRzGAQgAygLMhUubXVzdGVyLnYxLldvcmtlcktpbmQSMgoGbGFiZWxzGAUgAygLMiIubXVzdGVyLnYxLldvcmtlckhlbGxvLkxhYmVsc0VudHJ5Ei4KC3Nlc3Npb25fdHRsGAYgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg0KBXNsb3RzGAcgASgNEhkKEW1lc3NhZ2VfYnl0ZXNfbWF4GAggASgNEhcKD2NvbmZpcm1zX3N0YXJ0cxgJIAEoCBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIkQKCldvcmtlcktpbmQSDAoEa2luZBgBIAEoCRITCgttaW5fdmVyc2lvbhgCIAEoDRITCgttYXhfdmVyc2lvbhgDIAEoDSKIAQoLV29ya2VyRnJhbWUSKQoHcmVwb3J0cxgBIAMoCzIYLm11c3Rlci52MS5BdHRlbXB0UmVwb3J0Eg8KB2NyZWRpdHMYAiABKA0SDQoFcXVpZXQYAyABKAgSCwoDYnllGAQgASgIEiEKBW5vdGVzGAUgAygLMhIubXVzdGVyLnYxLkpvYk5vdGUiyAEKB0pvYk5vdGUSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEhcKCmNoZWNrcG9pbnQYAyABKAxIAIgBARIlCghwcm9ncmVzcxgEIAEoCzITLm11c3Rlci52MS5Qcm9ncmVzcxIvCg9jaGVja3BvaW50X2pzb24YBSABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSHgoDbG9nGEsgASgLMhEubXVzdGVyLnYxLkpvYkxvZ0INCgtfY2hlY2twb2ludCI0ChBIZWFydGJlYXRSZXF1ZXN0EiAKBG5vdGUYASABKAsyEi5tdXN0ZXIudjEuSm9iTm90ZSJXChFIZWFydGJlYXRSZXNwb25zZRIUCgxjYW5jZWxfYXNrZWQYASABKAgSLAoJdGltZV9sZWZ0GAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIrgCCg1BdHRlbXB0UmVwb3J0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIpCglzdWNjZWVkZWQYAyABKAsyFC5tdXN0ZXIudjEuU3VjY2VlZGVkSAASIwoGZmFpbGVkGAQgASgLMhEubXVzdGVyLnYxLkZhaWxlZEgAEikKCXByZWVtcHRlZBgFIAEoCzIULm11c3Rlci52MS5QcmVlbXB0ZWRIABIlCgdzbm9vemVkGAYgASgLMhIubXVzdGVyLnYxLlNub296ZWRIABIwCgljYW5jZWxsZWQYByABKAsyGy5tdXN0ZXIudjEuQXR0ZW1wdENhbmNlbGxlZEgAEikKCXRocm90dGxlZBgIIAEoCzIULm11c3Rlci52MS5UaHJvdHRsZWRIAEIJCgdvdXRjb21lIm4KCVN1Y2NlZWRlZBIOCgZyZXN1bHQYASABKAwSKwoLcmVzdWx0X2pzb24YAiABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSJAoIY2hpbGRyZW4YAyADKAsyEi5tdXN0ZXIudjEuSm9iU3BlYyKEAQoGRmFpbGVkEiIKBWVycm9yGAEgASgLMhMubXVzdGVyLnYxLkpvYkVycm9yEhUKDW5vdF9yZXRyeWFibGUYAiABKAgSLgoLcmV0cnlfYWZ0ZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDwoHY3Jhc2hlZBgEIAEoCCILCglQcmVlbXB0ZWQiVwoHU25vb3plZBIoCgVkZWxheRgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIiCgVlcnJvchgCIAEoCzITLm11c3Rlci52MS5Kb2JFcnJvciISChBBdHRlbXB0Q2FuY2VsbGVkImwKCVRocm90dGxlZBILCgNrZXkYASABKAkSLgoLcmV0cnlfYWZ0ZXIYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SIgoFZXJyb3IYAyABKAsyEy5tdXN0ZXIudjEuSm9iRXJyb3IiagoMV29ya1Jlc3BvbnNlEisKB3dlbGNvbWUYASABKAsyGC5tdXN0ZXIudjEuV29ya2VyV2VsY29tZUgAEiQKBHdvcmsYAiABKAsyFC5tdXN0ZXIudjEuTm9kZUZyYW1lSABCBwoFZnJhbWUiZAoNV29ya2VyV2VsY29tZRISCgpzZXNzaW9uX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAQSLgoLc2Vzc2lvbl90dGwYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ioQEKCU5vZGVGcmFtZRIiCgRqb2JzGAEgAygLMhQubXVzdGVyLnYxLkxlYXNlZEpvYhIiCgRhY2tzGAIgAygLMhQubXVzdGVyLnYxLlJlcG9ydEFjaxIlCgVzdG9wcxgDIAMoCzIWLm11c3Rlci52MS5TdG9wQXR0ZW1wdBIUCgxnb19lbHNld2hlcmUYBCABKAgSDwoHZHJhaW5lZBgFIAEoCCKuBgoJTGVhc2VkSm9iEgoKAmlkGAEgASgJEg4KBnRlbmFudBgCIAEoCRINCgVxdWV1ZRgDIAEoCRIMCgRraW5kGAQgASgJEhYKDnNjaGVtYV92ZXJzaW9uGAUgASgNEiMKB3BheWxvYWQYBiABKAsyEi5tdXN0ZXIudjEuUGF5bG9hZBI0CghtZXRhZGF0YRgHIAMoCzIiLm11c3Rlci52MS5MZWFzZWRKb2IuTWV0YWRhdGFFbnRyeRINCgVmZW5jZRgIIAEoBBIPCgdhdHRlbXB0GAkgASgNEiwKCGRlYWRsaW5lGAogASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIwCgxhdmFpbGFibGVfYXQYCyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDG1heF9hdHRlbXB0cxgMIAEoDRISCgpsaW1pdF9rZXlzGA0gAygJEhQKDG9yZGVyaW5nX2tleRgOIAEoCRIQCghzZXF1ZW5jZRgPIAEoBBINCgVzbG90cxgQIAEoDRIsCgl0aW1lX2xlZnQYESABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEgoKY2hlY2twb2ludBgSIAEoDBIvCg9jaGVja3BvaW50X2pzb24YEyABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSHgoFc3RlcHMYFCADKAsyDy5tdXN0ZXIudjEuU3RlcBI0ChFoZWFydGJlYXRfdGltZW91dBg8IAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIoCgdwYXJlbnRzGFAgAygLMhcubXVzdGVyLnYxLlBhcmVudFJlc3VsdBINCgViYXRjaBhaIAEoCRInCgVldmVudBhbIAEoCzIYLm11c3Rlci52MS5SZWNlaXZlZEV2ZW50Eg8KB3N1c3BlY3QYXCABKAgSJwoJaXNvbGF0aW9uGF0gASgOMhQubXVzdGVyLnYxLklzb2xhdGlvbhovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiyQEKCVJlcG9ydEFjaxIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQSKwoGcmVzdWx0GAMgASgOMhsubXVzdGVyLnYxLlJlcG9ydEFjay5SZXN1bHQSIgoFc3RhdGUYBCABKA4yEy5tdXN0ZXIudjEuSm9iU3RhdGUiTAoGUmVzdWx0EhYKElJFU1VMVF9VTlNQRUNJRklFRBAAEhMKD1JFU1VMVF9BQ0NFUFRFRBABEhUKEVJFU1VMVF9MRUFTRV9MT1NUEAIipwEKC1N0b3BBdHRlbXB0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBItCgZyZWFzb24YAyABKA4yHS5tdXN0ZXIudjEuU3RvcEF0dGVtcHQuUmVhc29uIkoKBlJlYXNvbhIWChJSRUFTT05fVU5TUEVDSUZJRUQQABIRCg1SRUFTT05fQ0FOQ0VMEAESFQoRUkVBU09OX0xFQVNFX0xPU1QQAiK9AgoQRmV0Y2hKb2JzUmVxdWVzdBIkCgVraW5kcxgBIAMoCzIVLm11c3Rlci52MS5Xb3JrZXJLaW5kEg4KBnF1ZXVlcxgCIAMoCRI3CgZsYWJlbHMYAyADKAsyJy5tdXN0ZXIudjEuRmV0Y2hKb2JzUmVxdWVzdC5MYWJlbHNFbnRyeRINCgVzbG90cxgEIAEoDRInCgR3YWl0GAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEiwKCWxlYXNlX2ZvchgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIMCgRuYW1lGAcgASgJEhcKD2NvbmZpcm1zX3N0YXJ0cxgIIAEoCBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIjcKEUZldGNoSm9ic1Jlc3BvbnNlEiIKBGpvYnMYASADKAsyFC5tdXN0ZXIudjEuTGVhc2VkSm9iIkAKFFJlcG9ydEF0dGVtcHRSZXF1ZXN0EigKBnJlcG9ydBgBIAEoCzIYLm11c3Rlci52MS5BdHRlbXB0UmVwb3J0IjsKFVJlcG9ydEF0dGVtcHRSZXNwb25zZRIiCgVzdGF0ZRgBIAEoDjITLm11c3Rlci52MS5Kb2JTdGF0ZSJPCg9LZWVwU3RlcFJlcXVlc3QSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEh0KBHN0ZXAYAyABKAsyDy5tdXN0ZXIudjEuU3RlcCISChBLZWVwU3RlcFJlc3BvbnNlIjQKE0NvbmZpcm1TdGFydFJlcXVlc3QSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEIkQKFENvbmZpcm1TdGFydFJlc3BvbnNlEiwKCXRpbWVfbGVmdBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJBChJMaXN0V29ya2Vyc1JlcXVlc3QSKwoLY29uc2lzdGVuY3kYASABKA4yFi5tdXN0ZXIudjEuQ29uc2lzdGVuY3kiZgoTTGlzdFdvcmtlcnNSZXNwb25zZRImCgd3b3JrZXJzGAEgAygLMhUubXVzdGVyLnYxLldvcmtlckluZm8SJwoJZnJlc2huZXNzGAIgASgLMhQubXVzdGVyLnYxLkZyZXNobmVzcyL5AgoKV29ya2VySW5mbxISCgpzZXNzaW9uX2lkGAEgASgJEgwKBG5hbWUYAiABKAkSDwoHbm9kZV9pZBgDIAEoBBIPCgd0ZW5hbnRzGAQgAygJEg4KBnF1ZXVlcxgFIAMoCRIkCgVraW5kcxgGIAMoCzIVLm11c3Rlci52MS5Xb3JrZXJLaW5kEjEKBmxhYmVscxgHIAMoCzIhLm11c3Rlci52MS5Xb3JrZXJJbmZvLkxhYmVsc0VudHJ5Ei0KCW9wZW5lZF9hdBgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDwoHcnVubmluZxgJIAEoDRIPCgdjcmVkaXRzGAogASgNEg0KBXF1aWV0GAsgASgIEg0KBXNsb3RzGAwgASgNEg8KB2dhdGhlcnMYDSABKA0SDwoHZHJhaW5lZBgOIAEoCBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIigKEkRyYWluV29ya2VyUmVxdWVzdBISCgpzZXNzaW9uX2lkGAEgASgJIiYKE0RyYWluV29ya2VyUmVzcG9uc2USDwoHcnVubmluZxgBIAEoDSpTCglJc29sYXRpb24SGQoVSVNPTEFUSU9OX1VOU1BFQ0lGSUVEEAASFQoRSVNPTEFUSU9OX1BST0NFU1MQARIUChBJU09MQVRJT05fV09SS0VSEAIykgUKDVdvcmtlclNlcnZpY2USQQoEV29yaxIWLm11c3Rlci52MS5Xb3JrUmVxdWVzdBoXLm11c3Rlci52MS5Xb3JrUmVzcG9uc2UiBOiBJgUoATABEkwKCUZldGNoSm9icxIbLm11c3Rlci52MS5GZXRjaEpvYnNSZXF1ZXN0GhwubXVzdGVyLnYxLkZldGNoSm9ic1Jlc3BvbnNlIgTogSYFElgKDVJlcG9ydEF0dGVtcHQSHy5tdXN0ZXIudjEuUmVwb3J0QXR0ZW1wdFJlcXVlc3QaIC5tdXN0ZXIudjEuUmVwb3J0QXR0ZW1wdFJlc3BvbnNlIgTogSYFEkwKCUhlYXJ0YmVhdBIbLm11c3Rlci52MS5IZWFydGJlYXRSZXF1ZXN0GhwubXVzdGVyLnYxLkhlYXJ0YmVhdFJlc3BvbnNlIgTogSYFEkkKCEtlZXBTdGVwEhoubXVzdGVyLnYxLktlZXBTdGVwUmVxdWVzdBobLm11c3Rlci52MS5LZWVwU3RlcFJlc3BvbnNlIgTogSYFElUKDENvbmZpcm1TdGFydBIeLm11c3Rlci52MS5Db25maXJtU3RhcnRSZXF1ZXN0Gh8ubXVzdGVyLnYxLkNvbmZpcm1TdGFydFJlc3BvbnNlIgTogSYFElIKC0xpc3RXb3JrZXJzEh0ubXVzdGVyLnYxLkxpc3RXb3JrZXJzUmVxdWVzdBoeLm11c3Rlci52MS5MaXN0V29ya2Vyc1Jlc3BvbnNlIgTogSYCElIKC0RyYWluV29ya2VyEh0ubXVzdGVyLnYxLkRyYWluV29ya2VyUmVxdWVzdBoeLm11c3Rlci52MS5EcmFpbldvcmtlclJlc3BvbnNlIgTogSYGYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_struct, file_google_protobuf_timestamp, file_muster_v1_jobs, file_muster_v1_rights, file_muster_v1_workflows]);
+  fileDesc("ChdtdXN0ZXIvdjEvd29ya2Vycy5wcm90bxIJbXVzdGVyLnYxImcKC1dvcmtSZXF1ZXN0EicKBWhlbGxvGAEgASgLMhYubXVzdGVyLnYxLldvcmtlckhlbGxvSAASJgoEd29yaxgCIAEoCzIWLm11c3Rlci52MS5Xb3JrZXJGcmFtZUgAQgcKBWZyYW1lIrgCCgtXb3JrZXJIZWxsbxIMCgRuYW1lGAEgASgJEg8KB3RlbmFudHMYAiADKAkSDgoGcXVldWVzGAMgAygJEiQKBWtpbmRzGAQgAygLMhUubXVzdGVyLnYxLldvcmtlcktpbmQSMgoGbGFiZWxzGAUgAygLMiIubXVzdGVyLnYxLldvcmtlckhlbGxvLkxhYmVsc0VudHJ5Ei4KC3Nlc3Npb25fdHRsGAYgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg0KBXNsb3RzGAcgASgNEhkKEW1lc3NhZ2VfYnl0ZXNfbWF4GAggASgNEhcKD2NvbmZpcm1zX3N0YXJ0cxgJIAEoCBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIkQKCldvcmtlcktpbmQSDAoEa2luZBgBIAEoCRITCgttaW5fdmVyc2lvbhgCIAEoDRITCgttYXhfdmVyc2lvbhgDIAEoDSK5AQoLV29ya2VyRnJhbWUSKQoHcmVwb3J0cxgBIAMoCzIYLm11c3Rlci52MS5BdHRlbXB0UmVwb3J0Eg8KB2NyZWRpdHMYAiABKA0SDQoFcXVpZXQYAyABKAgSCwoDYnllGAQgASgIEiEKBW5vdGVzGAUgAygLMhIubXVzdGVyLnYxLkpvYk5vdGUSLwoJYWJhbmRvbmVkGAYgASgLMhwubXVzdGVyLnYxLkFiYW5kb25lZEF0dGVtcHRzIkIKEUFiYW5kb25lZEF0dGVtcHRzEi0KCGF0dGVtcHRzGAEgAygLMhsubXVzdGVyLnYxLkFiYW5kb25lZEF0dGVtcHQiyAEKB0pvYk5vdGUSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEhcKCmNoZWNrcG9pbnQYAyABKAxIAIgBARIlCghwcm9ncmVzcxgEIAEoCzITLm11c3Rlci52MS5Qcm9ncmVzcxIvCg9jaGVja3BvaW50X2pzb24YBSABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSHgoDbG9nGEsgASgLMhEubXVzdGVyLnYxLkpvYkxvZ0INCgtfY2hlY2twb2ludCI0ChBIZWFydGJlYXRSZXF1ZXN0EiAKBG5vdGUYASABKAsyEi5tdXN0ZXIudjEuSm9iTm90ZSJXChFIZWFydGJlYXRSZXNwb25zZRIUCgxjYW5jZWxfYXNrZWQYASABKAgSLAoJdGltZV9sZWZ0GAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIrgCCg1BdHRlbXB0UmVwb3J0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIpCglzdWNjZWVkZWQYAyABKAsyFC5tdXN0ZXIudjEuU3VjY2VlZGVkSAASIwoGZmFpbGVkGAQgASgLMhEubXVzdGVyLnYxLkZhaWxlZEgAEikKCXByZWVtcHRlZBgFIAEoCzIULm11c3Rlci52MS5QcmVlbXB0ZWRIABIlCgdzbm9vemVkGAYgASgLMhIubXVzdGVyLnYxLlNub296ZWRIABIwCgljYW5jZWxsZWQYByABKAsyGy5tdXN0ZXIudjEuQXR0ZW1wdENhbmNlbGxlZEgAEikKCXRocm90dGxlZBgIIAEoCzIULm11c3Rlci52MS5UaHJvdHRsZWRIAEIJCgdvdXRjb21lIm4KCVN1Y2NlZWRlZBIOCgZyZXN1bHQYASABKAwSKwoLcmVzdWx0X2pzb24YAiABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSJAoIY2hpbGRyZW4YAyADKAsyEi5tdXN0ZXIudjEuSm9iU3BlYyKEAQoGRmFpbGVkEiIKBWVycm9yGAEgASgLMhMubXVzdGVyLnYxLkpvYkVycm9yEhUKDW5vdF9yZXRyeWFibGUYAiABKAgSLgoLcmV0cnlfYWZ0ZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDwoHY3Jhc2hlZBgEIAEoCCILCglQcmVlbXB0ZWQiVwoHU25vb3plZBIoCgVkZWxheRgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIiCgVlcnJvchgCIAEoCzITLm11c3Rlci52MS5Kb2JFcnJvciISChBBdHRlbXB0Q2FuY2VsbGVkImwKCVRocm90dGxlZBILCgNrZXkYASABKAkSLgoLcmV0cnlfYWZ0ZXIYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SIgoFZXJyb3IYAyABKAsyEy5tdXN0ZXIudjEuSm9iRXJyb3IiagoMV29ya1Jlc3BvbnNlEisKB3dlbGNvbWUYASABKAsyGC5tdXN0ZXIudjEuV29ya2VyV2VsY29tZUgAEiQKBHdvcmsYAiABKAsyFC5tdXN0ZXIudjEuTm9kZUZyYW1lSABCBwoFZnJhbWUiZAoNV29ya2VyV2VsY29tZRISCgpzZXNzaW9uX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAQSLgoLc2Vzc2lvbl90dGwYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ioQEKCU5vZGVGcmFtZRIiCgRqb2JzGAEgAygLMhQubXVzdGVyLnYxLkxlYXNlZEpvYhIiCgRhY2tzGAIgAygLMhQubXVzdGVyLnYxLlJlcG9ydEFjaxIlCgVzdG9wcxgDIAMoCzIWLm11c3Rlci52MS5TdG9wQXR0ZW1wdBIUCgxnb19lbHNld2hlcmUYBCABKAgSDwoHZHJhaW5lZBgFIAEoCCKuBgoJTGVhc2VkSm9iEgoKAmlkGAEgASgJEg4KBnRlbmFudBgCIAEoCRINCgVxdWV1ZRgDIAEoCRIMCgRraW5kGAQgASgJEhYKDnNjaGVtYV92ZXJzaW9uGAUgASgNEiMKB3BheWxvYWQYBiABKAsyEi5tdXN0ZXIudjEuUGF5bG9hZBI0CghtZXRhZGF0YRgHIAMoCzIiLm11c3Rlci52MS5MZWFzZWRKb2IuTWV0YWRhdGFFbnRyeRINCgVmZW5jZRgIIAEoBBIPCgdhdHRlbXB0GAkgASgNEiwKCGRlYWRsaW5lGAogASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIwCgxhdmFpbGFibGVfYXQYCyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDG1heF9hdHRlbXB0cxgMIAEoDRISCgpsaW1pdF9rZXlzGA0gAygJEhQKDG9yZGVyaW5nX2tleRgOIAEoCRIQCghzZXF1ZW5jZRgPIAEoBBINCgVzbG90cxgQIAEoDRIsCgl0aW1lX2xlZnQYESABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEgoKY2hlY2twb2ludBgSIAEoDBIvCg9jaGVja3BvaW50X2pzb24YEyABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSHgoFc3RlcHMYFCADKAsyDy5tdXN0ZXIudjEuU3RlcBI0ChFoZWFydGJlYXRfdGltZW91dBg8IAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIoCgdwYXJlbnRzGFAgAygLMhcubXVzdGVyLnYxLlBhcmVudFJlc3VsdBINCgViYXRjaBhaIAEoCRInCgVldmVudBhbIAEoCzIYLm11c3Rlci52MS5SZWNlaXZlZEV2ZW50Eg8KB3N1c3BlY3QYXCABKAgSJwoJaXNvbGF0aW9uGF0gASgOMhQubXVzdGVyLnYxLklzb2xhdGlvbhovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiyQEKCVJlcG9ydEFjaxIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQSKwoGcmVzdWx0GAMgASgOMhsubXVzdGVyLnYxLlJlcG9ydEFjay5SZXN1bHQSIgoFc3RhdGUYBCABKA4yEy5tdXN0ZXIudjEuSm9iU3RhdGUiTAoGUmVzdWx0EhYKElJFU1VMVF9VTlNQRUNJRklFRBAAEhMKD1JFU1VMVF9BQ0NFUFRFRBABEhUKEVJFU1VMVF9MRUFTRV9MT1NUEAIipwEKC1N0b3BBdHRlbXB0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBItCgZyZWFzb24YAyABKA4yHS5tdXN0ZXIudjEuU3RvcEF0dGVtcHQuUmVhc29uIkoKBlJlYXNvbhIWChJSRUFTT05fVU5TUEVDSUZJRUQQABIRCg1SRUFTT05fQ0FOQ0VMEAESFQoRUkVBU09OX0xFQVNFX0xPU1QQAiK9AgoQRmV0Y2hKb2JzUmVxdWVzdBIkCgVraW5kcxgBIAMoCzIVLm11c3Rlci52MS5Xb3JrZXJLaW5kEg4KBnF1ZXVlcxgCIAMoCRI3CgZsYWJlbHMYAyADKAsyJy5tdXN0ZXIudjEuRmV0Y2hKb2JzUmVxdWVzdC5MYWJlbHNFbnRyeRINCgVzbG90cxgEIAEoDRInCgR3YWl0GAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEiwKCWxlYXNlX2ZvchgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIMCgRuYW1lGAcgASgJEhcKD2NvbmZpcm1zX3N0YXJ0cxgIIAEoCBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIjcKEUZldGNoSm9ic1Jlc3BvbnNlEiIKBGpvYnMYASADKAsyFC5tdXN0ZXIudjEuTGVhc2VkSm9iIkAKFFJlcG9ydEF0dGVtcHRSZXF1ZXN0EigKBnJlcG9ydBgBIAEoCzIYLm11c3Rlci52MS5BdHRlbXB0UmVwb3J0IjsKFVJlcG9ydEF0dGVtcHRSZXNwb25zZRIiCgVzdGF0ZRgBIAEoDjITLm11c3Rlci52MS5Kb2JTdGF0ZSJPCg9LZWVwU3RlcFJlcXVlc3QSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEh0KBHN0ZXAYAyABKAsyDy5tdXN0ZXIudjEuU3RlcCISChBLZWVwU3RlcFJlc3BvbnNlIjQKE0NvbmZpcm1TdGFydFJlcXVlc3QSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEIkQKFENvbmZpcm1TdGFydFJlc3BvbnNlEiwKCXRpbWVfbGVmdBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJBChJMaXN0V29ya2Vyc1JlcXVlc3QSKwoLY29uc2lzdGVuY3kYASABKA4yFi5tdXN0ZXIudjEuQ29uc2lzdGVuY3kiZgoTTGlzdFdvcmtlcnNSZXNwb25zZRImCgd3b3JrZXJzGAEgAygLMhUubXVzdGVyLnYxLldvcmtlckluZm8SJwoJZnJlc2huZXNzGAIgASgLMhQubXVzdGVyLnYxLkZyZXNobmVzcyKpAwoKV29ya2VySW5mbxISCgpzZXNzaW9uX2lkGAEgASgJEgwKBG5hbWUYAiABKAkSDwoHbm9kZV9pZBgDIAEoBBIPCgd0ZW5hbnRzGAQgAygJEg4KBnF1ZXVlcxgFIAMoCRIkCgVraW5kcxgGIAMoCzIVLm11c3Rlci52MS5Xb3JrZXJLaW5kEjEKBmxhYmVscxgHIAMoCzIhLm11c3Rlci52MS5Xb3JrZXJJbmZvLkxhYmVsc0VudHJ5Ei0KCW9wZW5lZF9hdBgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDwoHcnVubmluZxgJIAEoDRIPCgdjcmVkaXRzGAogASgNEg0KBXF1aWV0GAsgASgIEg0KBXNsb3RzGAwgASgNEg8KB2dhdGhlcnMYDSABKA0SDwoHZHJhaW5lZBgOIAEoCBIuCglhYmFuZG9uZWQYDyADKAsyGy5tdXN0ZXIudjEuQWJhbmRvbmVkQXR0ZW1wdBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIlMKEEdldFdvcmtlclJlcXVlc3QSEgoKc2Vzc2lvbl9pZBgBIAEoCRIrCgtjb25zaXN0ZW5jeRgCIAEoDjIWLm11c3Rlci52MS5Db25zaXN0ZW5jeSLMAQoRR2V0V29ya2VyUmVzcG9uc2USJQoGd29ya2VyGAEgASgLMhUubXVzdGVyLnYxLldvcmtlckluZm8SKQoHcnVubmluZxgCIAMoCzIYLm11c3Rlci52MS5Xb3JrZXJBdHRlbXB0EigKBnJlY2VudBgDIAMoCzIYLm11c3Rlci52MS5Xb3JrZXJBdHRlbXB0EhIKCmluY29tcGxldGUYBCABKAgSJwoJZnJlc2huZXNzGAUgASgLMhQubXVzdGVyLnYxLkZyZXNobmVzcyJSCg1Xb3JrZXJBdHRlbXB0Eg4KBmpvYl9pZBgBIAEoCRIMCgRraW5kGAIgASgJEiMKB2F0dGVtcHQYAyABKAsyEi5tdXN0ZXIudjEuQXR0ZW1wdCIoChJEcmFpbldvcmtlclJlcXVlc3QSEgoKc2Vzc2lvbl9pZBgBIAEoCSImChNEcmFpbldvcmtlclJlc3BvbnNlEg8KB3J1bm5pbmcYASABKA0qUwoJSXNvbGF0aW9uEhkKFUlTT0xBVElPTl9VTlNQRUNJRklFRBAAEhUKEUlTT0xBVElPTl9QUk9DRVNTEAESFAoQSVNPTEFUSU9OX1dPUktFUhACMuAFCg1Xb3JrZXJTZXJ2aWNlEkEKBFdvcmsSFi5tdXN0ZXIudjEuV29ya1JlcXVlc3QaFy5tdXN0ZXIudjEuV29ya1Jlc3BvbnNlIgTogSYFKAEwARJMCglGZXRjaEpvYnMSGy5tdXN0ZXIudjEuRmV0Y2hKb2JzUmVxdWVzdBocLm11c3Rlci52MS5GZXRjaEpvYnNSZXNwb25zZSIE6IEmBRJYCg1SZXBvcnRBdHRlbXB0Eh8ubXVzdGVyLnYxLlJlcG9ydEF0dGVtcHRSZXF1ZXN0GiAubXVzdGVyLnYxLlJlcG9ydEF0dGVtcHRSZXNwb25zZSIE6IEmBRJMCglIZWFydGJlYXQSGy5tdXN0ZXIudjEuSGVhcnRiZWF0UmVxdWVzdBocLm11c3Rlci52MS5IZWFydGJlYXRSZXNwb25zZSIE6IEmBRJJCghLZWVwU3RlcBIaLm11c3Rlci52MS5LZWVwU3RlcFJlcXVlc3QaGy5tdXN0ZXIudjEuS2VlcFN0ZXBSZXNwb25zZSIE6IEmBRJVCgxDb25maXJtU3RhcnQSHi5tdXN0ZXIudjEuQ29uZmlybVN0YXJ0UmVxdWVzdBofLm11c3Rlci52MS5Db25maXJtU3RhcnRSZXNwb25zZSIE6IEmBRJSCgtMaXN0V29ya2VycxIdLm11c3Rlci52MS5MaXN0V29ya2Vyc1JlcXVlc3QaHi5tdXN0ZXIudjEuTGlzdFdvcmtlcnNSZXNwb25zZSIE6IEmAhJMCglHZXRXb3JrZXISGy5tdXN0ZXIudjEuR2V0V29ya2VyUmVxdWVzdBocLm11c3Rlci52MS5HZXRXb3JrZXJSZXNwb25zZSIE6IEmAhJSCgtEcmFpbldvcmtlchIdLm11c3Rlci52MS5EcmFpbldvcmtlclJlcXVlc3QaHi5tdXN0ZXIudjEuRHJhaW5Xb3JrZXJSZXNwb25zZSIE6IEmBmIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_struct, file_google_protobuf_timestamp, file_muster_v1_jobs, file_muster_v1_rights, file_muster_v1_workflows]);
 
 /**
  * @generated from message muster.v1.WorkRequest
@@ -245,6 +245,11 @@ export type WorkerFrame = Message<"muster.v1.WorkerFrame"> & {
    * @generated from field: repeated muster.v1.JobNote notes = 5;
    */
   notes: JobNote[];
+
+  /**
+   * @generated from field: muster.v1.AbandonedAttempts abandoned = 6;
+   */
+  abandoned?: AbandonedAttempts | undefined;
 };
 
 /**
@@ -275,6 +280,11 @@ export type WorkerFrameJson = {
    * @generated from field: repeated muster.v1.JobNote notes = 5;
    */
   notes?: JobNoteJson[];
+
+  /**
+   * @generated from field: muster.v1.AbandonedAttempts abandoned = 6;
+   */
+  abandoned?: AbandonedAttemptsJson;
 };
 
 /**
@@ -283,6 +293,33 @@ export type WorkerFrameJson = {
  */
 export const WorkerFrameSchema: GenMessage<WorkerFrame, {jsonType: WorkerFrameJson}> = /*@__PURE__*/
   messageDesc(file_muster_v1_workers, 3);
+
+/**
+ * @generated from message muster.v1.AbandonedAttempts
+ */
+export type AbandonedAttempts = Message<"muster.v1.AbandonedAttempts"> & {
+  /**
+   * @generated from field: repeated muster.v1.AbandonedAttempt attempts = 1;
+   */
+  attempts: AbandonedAttempt[];
+};
+
+/**
+ * @generated from message muster.v1.AbandonedAttempts
+ */
+export type AbandonedAttemptsJson = {
+  /**
+   * @generated from field: repeated muster.v1.AbandonedAttempt attempts = 1;
+   */
+  attempts?: AbandonedAttemptJson[];
+};
+
+/**
+ * Describes the message muster.v1.AbandonedAttempts.
+ * Use `create(AbandonedAttemptsSchema)` to create a new message.
+ */
+export const AbandonedAttemptsSchema: GenMessage<AbandonedAttempts, {jsonType: AbandonedAttemptsJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 4);
 
 /**
  * @generated from message muster.v1.JobNote
@@ -359,7 +396,7 @@ export type JobNoteJson = {
  * Use `create(JobNoteSchema)` to create a new message.
  */
 export const JobNoteSchema: GenMessage<JobNote, {jsonType: JobNoteJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 4);
+  messageDesc(file_muster_v1_workers, 5);
 
 /**
  * @generated from message muster.v1.HeartbeatRequest
@@ -386,7 +423,7 @@ export type HeartbeatRequestJson = {
  * Use `create(HeartbeatRequestSchema)` to create a new message.
  */
 export const HeartbeatRequestSchema: GenMessage<HeartbeatRequest, {jsonType: HeartbeatRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 5);
+  messageDesc(file_muster_v1_workers, 6);
 
 /**
  * @generated from message muster.v1.HeartbeatResponse
@@ -423,7 +460,7 @@ export type HeartbeatResponseJson = {
  * Use `create(HeartbeatResponseSchema)` to create a new message.
  */
 export const HeartbeatResponseSchema: GenMessage<HeartbeatResponse, {jsonType: HeartbeatResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 6);
+  messageDesc(file_muster_v1_workers, 7);
 
 /**
  * @generated from message muster.v1.AttemptReport
@@ -531,7 +568,7 @@ export type AttemptReportJson = {
  * Use `create(AttemptReportSchema)` to create a new message.
  */
 export const AttemptReportSchema: GenMessage<AttemptReport, {jsonType: AttemptReportJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 7);
+  messageDesc(file_muster_v1_workers, 8);
 
 /**
  * @generated from message muster.v1.Succeeded
@@ -578,7 +615,7 @@ export type SucceededJson = {
  * Use `create(SucceededSchema)` to create a new message.
  */
 export const SucceededSchema: GenMessage<Succeeded, {jsonType: SucceededJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 8);
+  messageDesc(file_muster_v1_workers, 9);
 
 /**
  * @generated from message muster.v1.Failed
@@ -635,7 +672,7 @@ export type FailedJson = {
  * Use `create(FailedSchema)` to create a new message.
  */
 export const FailedSchema: GenMessage<Failed, {jsonType: FailedJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 9);
+  messageDesc(file_muster_v1_workers, 10);
 
 /**
  * @generated from message muster.v1.Preempted
@@ -654,7 +691,7 @@ export type PreemptedJson = {
  * Use `create(PreemptedSchema)` to create a new message.
  */
 export const PreemptedSchema: GenMessage<Preempted, {jsonType: PreemptedJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 10);
+  messageDesc(file_muster_v1_workers, 11);
 
 /**
  * @generated from message muster.v1.Snoozed
@@ -691,7 +728,7 @@ export type SnoozedJson = {
  * Use `create(SnoozedSchema)` to create a new message.
  */
 export const SnoozedSchema: GenMessage<Snoozed, {jsonType: SnoozedJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 11);
+  messageDesc(file_muster_v1_workers, 12);
 
 /**
  * @generated from message muster.v1.AttemptCancelled
@@ -710,7 +747,7 @@ export type AttemptCancelledJson = {
  * Use `create(AttemptCancelledSchema)` to create a new message.
  */
 export const AttemptCancelledSchema: GenMessage<AttemptCancelled, {jsonType: AttemptCancelledJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 12);
+  messageDesc(file_muster_v1_workers, 13);
 
 /**
  * @generated from message muster.v1.Throttled
@@ -757,7 +794,7 @@ export type ThrottledJson = {
  * Use `create(ThrottledSchema)` to create a new message.
  */
 export const ThrottledSchema: GenMessage<Throttled, {jsonType: ThrottledJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 13);
+  messageDesc(file_muster_v1_workers, 14);
 
 /**
  * @generated from message muster.v1.WorkResponse
@@ -801,7 +838,7 @@ export type WorkResponseJson = {
  * Use `create(WorkResponseSchema)` to create a new message.
  */
 export const WorkResponseSchema: GenMessage<WorkResponse, {jsonType: WorkResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 14);
+  messageDesc(file_muster_v1_workers, 15);
 
 /**
  * @generated from message muster.v1.WorkerWelcome
@@ -848,7 +885,7 @@ export type WorkerWelcomeJson = {
  * Use `create(WorkerWelcomeSchema)` to create a new message.
  */
 export const WorkerWelcomeSchema: GenMessage<WorkerWelcome, {jsonType: WorkerWelcomeJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 15);
+  messageDesc(file_muster_v1_workers, 16);
 
 /**
  * @generated from message muster.v1.NodeFrame
@@ -915,7 +952,7 @@ export type NodeFrameJson = {
  * Use `create(NodeFrameSchema)` to create a new message.
  */
 export const NodeFrameSchema: GenMessage<NodeFrame, {jsonType: NodeFrameJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 16);
+  messageDesc(file_muster_v1_workers, 17);
 
 /**
  * @generated from message muster.v1.LeasedJob
@@ -1192,7 +1229,7 @@ export type LeasedJobJson = {
  * Use `create(LeasedJobSchema)` to create a new message.
  */
 export const LeasedJobSchema: GenMessage<LeasedJob, {jsonType: LeasedJobJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 17);
+  messageDesc(file_muster_v1_workers, 18);
 
 /**
  * @generated from message muster.v1.ReportAck
@@ -1249,7 +1286,7 @@ export type ReportAckJson = {
  * Use `create(ReportAckSchema)` to create a new message.
  */
 export const ReportAckSchema: GenMessage<ReportAck, {jsonType: ReportAckJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 18);
+  messageDesc(file_muster_v1_workers, 19);
 
 /**
  * @generated from enum muster.v1.ReportAck.Result
@@ -1280,7 +1317,7 @@ export type ReportAck_ResultJson = "RESULT_UNSPECIFIED" | "RESULT_ACCEPTED" | "R
  * Describes the enum muster.v1.ReportAck.Result.
  */
 export const ReportAck_ResultSchema: GenEnum<ReportAck_Result, ReportAck_ResultJson> = /*@__PURE__*/
-  enumDesc(file_muster_v1_workers, 18, 0);
+  enumDesc(file_muster_v1_workers, 19, 0);
 
 /**
  * @generated from message muster.v1.StopAttempt
@@ -1327,7 +1364,7 @@ export type StopAttemptJson = {
  * Use `create(StopAttemptSchema)` to create a new message.
  */
 export const StopAttemptSchema: GenMessage<StopAttempt, {jsonType: StopAttemptJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 19);
+  messageDesc(file_muster_v1_workers, 20);
 
 /**
  * @generated from enum muster.v1.StopAttempt.Reason
@@ -1358,7 +1395,7 @@ export type StopAttempt_ReasonJson = "REASON_UNSPECIFIED" | "REASON_CANCEL" | "R
  * Describes the enum muster.v1.StopAttempt.Reason.
  */
 export const StopAttempt_ReasonSchema: GenEnum<StopAttempt_Reason, StopAttempt_ReasonJson> = /*@__PURE__*/
-  enumDesc(file_muster_v1_workers, 19, 0);
+  enumDesc(file_muster_v1_workers, 20, 0);
 
 /**
  * @generated from message muster.v1.FetchJobsRequest
@@ -1455,7 +1492,7 @@ export type FetchJobsRequestJson = {
  * Use `create(FetchJobsRequestSchema)` to create a new message.
  */
 export const FetchJobsRequestSchema: GenMessage<FetchJobsRequest, {jsonType: FetchJobsRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 20);
+  messageDesc(file_muster_v1_workers, 21);
 
 /**
  * @generated from message muster.v1.FetchJobsResponse
@@ -1482,7 +1519,7 @@ export type FetchJobsResponseJson = {
  * Use `create(FetchJobsResponseSchema)` to create a new message.
  */
 export const FetchJobsResponseSchema: GenMessage<FetchJobsResponse, {jsonType: FetchJobsResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 21);
+  messageDesc(file_muster_v1_workers, 22);
 
 /**
  * @generated from message muster.v1.ReportAttemptRequest
@@ -1509,7 +1546,7 @@ export type ReportAttemptRequestJson = {
  * Use `create(ReportAttemptRequestSchema)` to create a new message.
  */
 export const ReportAttemptRequestSchema: GenMessage<ReportAttemptRequest, {jsonType: ReportAttemptRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 22);
+  messageDesc(file_muster_v1_workers, 23);
 
 /**
  * @generated from message muster.v1.ReportAttemptResponse
@@ -1536,7 +1573,7 @@ export type ReportAttemptResponseJson = {
  * Use `create(ReportAttemptResponseSchema)` to create a new message.
  */
 export const ReportAttemptResponseSchema: GenMessage<ReportAttemptResponse, {jsonType: ReportAttemptResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 23);
+  messageDesc(file_muster_v1_workers, 24);
 
 /**
  * @generated from message muster.v1.KeepStepRequest
@@ -1583,7 +1620,7 @@ export type KeepStepRequestJson = {
  * Use `create(KeepStepRequestSchema)` to create a new message.
  */
 export const KeepStepRequestSchema: GenMessage<KeepStepRequest, {jsonType: KeepStepRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 24);
+  messageDesc(file_muster_v1_workers, 25);
 
 /**
  * @generated from message muster.v1.KeepStepResponse
@@ -1602,7 +1639,7 @@ export type KeepStepResponseJson = {
  * Use `create(KeepStepResponseSchema)` to create a new message.
  */
 export const KeepStepResponseSchema: GenMessage<KeepStepResponse, {jsonType: KeepStepResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 25);
+  messageDesc(file_muster_v1_workers, 26);
 
 /**
  * @generated from message muster.v1.ConfirmStartRequest
@@ -1639,7 +1676,7 @@ export type ConfirmStartRequestJson = {
  * Use `create(ConfirmStartRequestSchema)` to create a new message.
  */
 export const ConfirmStartRequestSchema: GenMessage<ConfirmStartRequest, {jsonType: ConfirmStartRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 26);
+  messageDesc(file_muster_v1_workers, 27);
 
 /**
  * @generated from message muster.v1.ConfirmStartResponse
@@ -1666,7 +1703,7 @@ export type ConfirmStartResponseJson = {
  * Use `create(ConfirmStartResponseSchema)` to create a new message.
  */
 export const ConfirmStartResponseSchema: GenMessage<ConfirmStartResponse, {jsonType: ConfirmStartResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 27);
+  messageDesc(file_muster_v1_workers, 28);
 
 /**
  * @generated from message muster.v1.ListWorkersRequest
@@ -1693,7 +1730,7 @@ export type ListWorkersRequestJson = {
  * Use `create(ListWorkersRequestSchema)` to create a new message.
  */
 export const ListWorkersRequestSchema: GenMessage<ListWorkersRequest, {jsonType: ListWorkersRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 28);
+  messageDesc(file_muster_v1_workers, 29);
 
 /**
  * @generated from message muster.v1.ListWorkersResponse
@@ -1730,7 +1767,7 @@ export type ListWorkersResponseJson = {
  * Use `create(ListWorkersResponseSchema)` to create a new message.
  */
 export const ListWorkersResponseSchema: GenMessage<ListWorkersResponse, {jsonType: ListWorkersResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 29);
+  messageDesc(file_muster_v1_workers, 30);
 
 /**
  * @generated from message muster.v1.WorkerInfo
@@ -1805,6 +1842,11 @@ export type WorkerInfo = Message<"muster.v1.WorkerInfo"> & {
    * @generated from field: bool drained = 14;
    */
   drained: boolean;
+
+  /**
+   * @generated from field: repeated muster.v1.AbandonedAttempt abandoned = 15;
+   */
+  abandoned: AbandonedAttempt[];
 };
 
 /**
@@ -1880,6 +1922,11 @@ export type WorkerInfoJson = {
    * @generated from field: bool drained = 14;
    */
   drained?: boolean;
+
+  /**
+   * @generated from field: repeated muster.v1.AbandonedAttempt abandoned = 15;
+   */
+  abandoned?: AbandonedAttemptJson[];
 };
 
 /**
@@ -1887,7 +1934,158 @@ export type WorkerInfoJson = {
  * Use `create(WorkerInfoSchema)` to create a new message.
  */
 export const WorkerInfoSchema: GenMessage<WorkerInfo, {jsonType: WorkerInfoJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 30);
+  messageDesc(file_muster_v1_workers, 31);
+
+/**
+ * @generated from message muster.v1.GetWorkerRequest
+ */
+export type GetWorkerRequest = Message<"muster.v1.GetWorkerRequest"> & {
+  /**
+   * @generated from field: string session_id = 1;
+   */
+  sessionId: string;
+
+  /**
+   * @generated from field: muster.v1.Consistency consistency = 2;
+   */
+  consistency: Consistency;
+};
+
+/**
+ * @generated from message muster.v1.GetWorkerRequest
+ */
+export type GetWorkerRequestJson = {
+  /**
+   * @generated from field: string session_id = 1;
+   */
+  sessionId?: string;
+
+  /**
+   * @generated from field: muster.v1.Consistency consistency = 2;
+   */
+  consistency?: ConsistencyJson;
+};
+
+/**
+ * Describes the message muster.v1.GetWorkerRequest.
+ * Use `create(GetWorkerRequestSchema)` to create a new message.
+ */
+export const GetWorkerRequestSchema: GenMessage<GetWorkerRequest, {jsonType: GetWorkerRequestJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 32);
+
+/**
+ * @generated from message muster.v1.GetWorkerResponse
+ */
+export type GetWorkerResponse = Message<"muster.v1.GetWorkerResponse"> & {
+  /**
+   * @generated from field: muster.v1.WorkerInfo worker = 1;
+   */
+  worker?: WorkerInfo | undefined;
+
+  /**
+   * @generated from field: repeated muster.v1.WorkerAttempt running = 2;
+   */
+  running: WorkerAttempt[];
+
+  /**
+   * @generated from field: repeated muster.v1.WorkerAttempt recent = 3;
+   */
+  recent: WorkerAttempt[];
+
+  /**
+   * @generated from field: bool incomplete = 4;
+   */
+  incomplete: boolean;
+
+  /**
+   * @generated from field: muster.v1.Freshness freshness = 5;
+   */
+  freshness?: Freshness | undefined;
+};
+
+/**
+ * @generated from message muster.v1.GetWorkerResponse
+ */
+export type GetWorkerResponseJson = {
+  /**
+   * @generated from field: muster.v1.WorkerInfo worker = 1;
+   */
+  worker?: WorkerInfoJson;
+
+  /**
+   * @generated from field: repeated muster.v1.WorkerAttempt running = 2;
+   */
+  running?: WorkerAttemptJson[];
+
+  /**
+   * @generated from field: repeated muster.v1.WorkerAttempt recent = 3;
+   */
+  recent?: WorkerAttemptJson[];
+
+  /**
+   * @generated from field: bool incomplete = 4;
+   */
+  incomplete?: boolean;
+
+  /**
+   * @generated from field: muster.v1.Freshness freshness = 5;
+   */
+  freshness?: FreshnessJson;
+};
+
+/**
+ * Describes the message muster.v1.GetWorkerResponse.
+ * Use `create(GetWorkerResponseSchema)` to create a new message.
+ */
+export const GetWorkerResponseSchema: GenMessage<GetWorkerResponse, {jsonType: GetWorkerResponseJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 33);
+
+/**
+ * @generated from message muster.v1.WorkerAttempt
+ */
+export type WorkerAttempt = Message<"muster.v1.WorkerAttempt"> & {
+  /**
+   * @generated from field: string job_id = 1;
+   */
+  jobId: string;
+
+  /**
+   * @generated from field: string kind = 2;
+   */
+  kind: string;
+
+  /**
+   * @generated from field: muster.v1.Attempt attempt = 3;
+   */
+  attempt?: Attempt | undefined;
+};
+
+/**
+ * @generated from message muster.v1.WorkerAttempt
+ */
+export type WorkerAttemptJson = {
+  /**
+   * @generated from field: string job_id = 1;
+   */
+  jobId?: string;
+
+  /**
+   * @generated from field: string kind = 2;
+   */
+  kind?: string;
+
+  /**
+   * @generated from field: muster.v1.Attempt attempt = 3;
+   */
+  attempt?: AttemptJson;
+};
+
+/**
+ * Describes the message muster.v1.WorkerAttempt.
+ * Use `create(WorkerAttemptSchema)` to create a new message.
+ */
+export const WorkerAttemptSchema: GenMessage<WorkerAttempt, {jsonType: WorkerAttemptJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 34);
 
 /**
  * @generated from message muster.v1.DrainWorkerRequest
@@ -1914,7 +2112,7 @@ export type DrainWorkerRequestJson = {
  * Use `create(DrainWorkerRequestSchema)` to create a new message.
  */
 export const DrainWorkerRequestSchema: GenMessage<DrainWorkerRequest, {jsonType: DrainWorkerRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 31);
+  messageDesc(file_muster_v1_workers, 35);
 
 /**
  * @generated from message muster.v1.DrainWorkerResponse
@@ -1941,7 +2139,7 @@ export type DrainWorkerResponseJson = {
  * Use `create(DrainWorkerResponseSchema)` to create a new message.
  */
 export const DrainWorkerResponseSchema: GenMessage<DrainWorkerResponse, {jsonType: DrainWorkerResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 32);
+  messageDesc(file_muster_v1_workers, 36);
 
 /**
  * @generated from enum muster.v1.Isolation
@@ -2033,6 +2231,14 @@ export const WorkerService: GenService<{
     methodKind: "unary";
     input: typeof ListWorkersRequestSchema;
     output: typeof ListWorkersResponseSchema;
+  },
+  /**
+   * @generated from rpc muster.v1.WorkerService.GetWorker
+   */
+  getWorker: {
+    methodKind: "unary";
+    input: typeof GetWorkerRequestSchema;
+    output: typeof GetWorkerResponseSchema;
   },
   /**
    * @generated from rpc muster.v1.WorkerService.DrainWorker
