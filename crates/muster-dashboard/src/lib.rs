@@ -45,6 +45,7 @@ const PAGES: &[&str] = &[
     "/limits",
     "/limit",
     "/workers",
+    "/worker",
     "/cluster",
     "/backups",
     "/audit",

@@ -30,6 +30,7 @@ import { SchedulePage, SchedulesPage } from './pages/schedules';
 import { StatsPage } from './pages/stats';
 import { TenantsPage } from './pages/tenants';
 import { UsagePage } from './pages/usage';
+import { WorkerPage } from './pages/worker';
 import { WorkersPage } from './pages/workers';
 import { WorkflowPage, WorkflowsPage } from './pages/workflows';
 import { address, go, listen, param, route, tenant } from './route';
@@ -63,6 +64,7 @@ const PAGES: Record<string, Page> = {
   limits: { title: 'Limits', show: LimitsPage, right: 'READ' },
   limit: { title: 'Limit', show: LimitPage, within: 'limits' },
   workers: { title: 'Workers', show: WorkersPage, right: 'READ' },
+  worker: { title: 'Worker', show: WorkerPage, within: 'workers' },
   cluster: { title: 'Cluster', show: ClusterPage },
   backups: { title: 'Backups', show: BackupsPage, right: 'READ_CLUSTER' },
   schedules: { title: 'Schedules', show: SchedulesPage, right: 'READ' },

@@ -6,7 +6,7 @@ import { read } from './api';
 import { ago, capital, count, counted, millis, number, pairs, perTime, plain, span } from './format';
 import { gather } from './gather';
 import { useLive } from './live';
-import { JobLink, To } from './parts';
+import { JobLink, To, WorkerLink } from './parts';
 import { PausedBy } from './pauses';
 import { Remedy } from './rollout-status';
 import type { Explanation, Job, LimitWait, Unroutable, WaitReason, WorkerMatch } from './types';
@@ -155,7 +155,17 @@ const sentence = (reason: WaitReason, told: Explanation): Sentence => {
   if (!reason.noSlot) return { title: 'The dashboard cannot display the reason; run this command for details', more: <code>muster job explain {job.id}</code> };
   return {
     title: 'All matching workers are busy',
-    more: `${counted(workers?.running, 'job')} running on ${counted(workers?.accept, 'worker')}.`,
+    more: (
+      <>
+        {counted(workers?.running, 'job')} running on {counted(workers?.accept, 'worker')}.
+        {told.abandoned?.slice(0, 3).map(({ jobId, tenant, holder }, at) => (
+          <span key={at} class="line">
+            An abandoned attempt of {jobId ? <To page="job" query={{ id: jobId, tenant }} class="id">{jobId}</To> : 'another tenant'} still holds a slot on{' '}
+            <WorkerLink id={holder?.sessionId} name={holder?.worker} node={holder?.nodeId} />.
+          </span>
+        ))}
+      </>
+    ),
   };
 };
 

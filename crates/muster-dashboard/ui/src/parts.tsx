@@ -34,6 +34,11 @@ export const JobLink = ({ id }: { id: string }) => (
   </To>
 );
 
+/** Links to a worker's page. The name and node identify the worker if its session is unknown or has closed. */
+export const WorkerLink = ({ id, name, node }: { id?: string; name?: string; node?: string }) => (
+  <To page="worker" query={{ id, name, node }}>{name || 'unnamed'}</To>
+);
+
 export const Title = ({ children, side }: { children: ComponentChildren; side?: ComponentChildren }) => (
   <div class="title">
     <h1>{children}</h1>

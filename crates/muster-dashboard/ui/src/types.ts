@@ -1394,6 +1394,16 @@ export type ExplainJobResponse = {
   gatherer?: AttemptHolder;
   backlog?: Backlog;
   routing?: RoutingProblem;
+  abandoned?: AbandonedAttempt[];
+};
+
+export type AbandonedAttempt = {
+  jobId?: string;
+  fence?: string;
+  tenant?: string;
+  kind?: string;
+  slots?: number;
+  holder?: AttemptHolder;
 };
 
 export type RoutingProblem = {
@@ -2396,6 +2406,11 @@ export type WorkerFrame = {
   quiet?: boolean;
   bye?: boolean;
   notes?: JobNote[];
+  abandoned?: AbandonedAttempts;
+};
+
+export type AbandonedAttempts = {
+  attempts?: AbandonedAttempt[];
 };
 
 export type JobNote = {
@@ -2587,6 +2602,26 @@ export type WorkerInfo = {
   slots?: number;
   gathers?: number;
   drained?: boolean;
+  abandoned?: AbandonedAttempt[];
+};
+
+export type GetWorkerRequest = {
+  sessionId?: string;
+  consistency?: Consistency;
+};
+
+export type GetWorkerResponse = {
+  worker: WorkerInfo;
+  running?: WorkerAttempt[];
+  recent?: WorkerAttempt[];
+  incomplete?: boolean;
+  freshness?: Freshness;
+};
+
+export type WorkerAttempt = {
+  jobId: string;
+  kind?: string;
+  attempt: Attempt;
 };
 
 export type DrainWorkerRequest = {

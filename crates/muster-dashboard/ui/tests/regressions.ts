@@ -272,3 +272,36 @@ scenario('buttons do not cover table columns on a phone', async (page) => {
   );
   assert(overlaps.length > 0 && overlaps.every((pixels) => pixels < 1), `overlaps: ${overlaps}`);
 });
+
+const card = (page, title) => page.locator('.card').filter({ has: page.getByRole('heading', { name: title }) });
+
+scenario('an attempt links to its worker, whose page lists it as recent', async (page) => {
+  const id = await enqueue({ kind: 'unused' });
+  await until(async () => (await call<{ job: Job }>('JobService/GetJob', { id })).job.state === 'JOB_STATE_SUCCEEDED');
+  await visit(page, `${cluster.url}/job?id=${id}`);
+  await page.locator('.story a[href^="worker?"]').last().click();
+  await card(page, 'Recent attempts').locator('tr').filter({ hasText: id }).getByText('Succeeded').waitFor();
+});
+
+scenario('the page of a worker shows its current and abandoned attempts', async (page) => {
+  const id = await enqueue({ kind: 'inspected' });
+  await call('WorkerService/FetchJobs', { name: 'inspector', kinds: [{ kind: 'inspected' }] });
+  const stuck = '0190a5d2-0000-7000-8000-000000000001';
+  // Only a gRPC stream can report abandoned attempts, so they are added to the response.
+  await page.route('**/GetWorker', async (route) => {
+    const json = await (await route.fetch()).json();
+    json.worker.abandoned = [{ jobId: stuck, tenant: 'default', kind: 'hang', slots: 1 }, { slots: 2 }];
+    await route.fulfill({ json });
+  });
+  await visit(page, `${cluster.url}/workers`);
+  await page.getByRole('link', { name: 'inspector' }).click();
+  await card(page, 'Current attempts').getByRole('link', { name: id }).waitFor();
+  await card(page, 'Abandoned attempts').getByRole('link', { name: stuck }).waitFor();
+  await card(page, 'Abandoned attempts').getByText('A job of another tenant').waitFor();
+  await page.unrouteAll({ behavior: 'ignoreErrors' });
+});
+
+scenario('the page of a disconnected worker says so', async (page) => {
+  await visit(page, `${cluster.url}/worker?name=departed`);
+  await page.getByText('This worker is not connected').waitFor();
+});

@@ -9,7 +9,7 @@ import { outlook, reasons, type Sentence } from '../explain';
 import { ago, backoff, between, bytes, capital, clock, count, counted, early, ended, failure, far, millis, pairs, part, percent, plain, priority, revivable, span } from '../format';
 import { formatJson } from '../json';
 import { changes, useLive } from '../live';
-import { Act, Bar, Card, Empty, type Fact, Facts, JobLink, Pill, Problem, State, Title, To, toneOf } from '../parts';
+import { Act, Bar, Card, Empty, type Fact, Facts, JobLink, Pill, Problem, State, Title, To, toneOf, WorkerLink } from '../parts';
 import type { CallError } from '../refusal';
 import { replayJobs } from '../replay';
 import { address, param, tenant } from '../route';
@@ -87,7 +87,7 @@ const origin = (job: Job): ComponentChildren => {
   return job.idempotencyKey && <>With the idempotency key {job.idempotencyKey}</>;
 };
 
-const ENDS: Record<string, [string, string]> = {
+export const ENDS: Record<string, [string, string]> = {
   ATTEMPT_END_SUCCEEDED: ['good', 'Succeeded'],
   ATTEMPT_END_FAILED: ['warn', 'Failed'],
   ATTEMPT_END_TIMED_OUT: ['warn', 'Timed out'],
@@ -109,7 +109,7 @@ const attempt = (one: Attempt): Event => {
     log: one.log,
     stackTrace: one.error?.details,
     tone,
-    title: `Attempt ${one.number}${one.worker ? ` on ${one.worker}` : ''}${one.nodeId ? `, node ${one.nodeId}` : ''}${one.build ? `, build ${one.build}` : ''}`,
+    title: <>Attempt {one.number}{one.worker && <> on <WorkerLink name={one.worker} node={one.nodeId} /></>}{one.nodeId && `, node ${one.nodeId}`}{one.build && `, build ${one.build}`}</>,
     more: <>{how}{took && ` after ${took}`}{error && <>: <code class="text">{error}</code></>}</>,
   };
 };

@@ -4,11 +4,11 @@ import { ask, change } from '../actions';
 import { may, read } from '../api';
 import { ago, count, counted, pairs } from '../format';
 import { useLive } from '../live';
-import { Bar, Card, Empty, Long, Pill, Shown, Table, Title } from '../parts';
+import { Bar, Card, Empty, Long, Pill, Shown, Table, Title, WorkerLink } from '../parts';
 import type { Worker } from '../types';
 
 /** Names in one line; all of them when one points at it. */
-const Names = ({ of = [] }: { of?: string[] }) => {
+export const Names = ({ of = [] }: { of?: string[] }) => {
   const names = of.length && !of.includes('*') ? of.join(', ') : 'all';
   return <span class="cut" title={names}>{names}</span>;
 };
@@ -36,7 +36,7 @@ export const WorkersPage = () => {
                     rows={rows}
                     id={(worker) => worker.sessionId}
                     columns={[
-                      { head: 'Worker', cell: (worker) => <>{worker.name || 'unnamed'} {worker.nodeId && (worker.drained || worker.quiet) && <Pill tone="warn">{worker.drained ? 'drained' : 'stopping'}</Pill>}<span class="line faint">{pairs(worker.labels)}</span></> },
+                      { head: 'Worker', cell: (worker) => <><WorkerLink id={worker.sessionId} name={worker.name} node={worker.nodeId} /> {worker.abandoned && <Pill tone="bad">{count(worker.abandoned.length)} abandoned</Pill>} {worker.nodeId && (worker.drained || worker.quiet) && <Pill tone="warn">{worker.drained ? 'drained' : 'stopping'}</Pill>}<span class="line faint">{pairs(worker.labels)}</span></> },
                       { head: 'Node', cell: (worker) => worker.nodeId ?? 'any', n: true, wide: true },
                       {
                         head: 'Slots',
