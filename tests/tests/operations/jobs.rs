@@ -132,3 +132,57 @@ async fn api_key_actions_are_attributed_and_limited_to_its_tenant() {
         .assert_failure(&["right"]);
     run("usage set-prices --slot-hour 1").await.assert_failure(&["right"]);
 }
+
+/// Runs four jobs that together exceed the smallest history quota, sets that quota, and waits until it has deleted the
+/// first of them.
+async fn exceed_history_quota(node: &Node) {
+    let mut ids = Vec::new();
+    for _ in 0..4 {
+        let job = json!({ "kind": "big", "payload": { "json": "x".repeat(30_000) } });
+        ids.extend(node.enqueue([job]).await);
+        node.run("big", None).await;
+    }
+    node.call(
+        "UsageService/SetHistoryQuota",
+        json!({ "name": "default", "bytesMax": 65_536 }),
+    )
+    .await;
+    eventually("the quota has deleted the oldest job", TIMEOUT, async || {
+        let jobs = list(&node.call("JobService/ListJobs", json!({})).await["jobs"]);
+        jobs.iter().all(|job| job["id"] != ids[0].as_str()).then_some(())
+    })
+    .await;
+}
+
+/// Opens a batch with this many dead jobs and seals it. Returns the batch's id and the ids of its jobs.
+async fn failed_batch(node: &Node, jobs: usize) -> (Value, Vec<String>) {
+    let batch = node.call("BatchService/OpenBatch", json!({})).await["id"].take();
+    let ids = node
+        .enqueue(vec![json!({ "kind": "item", "batch": batch, "maxAttempts": 1 }); jobs])
+        .await;
+    node.call("BatchService/SealBatch", json!({ "id": batch })).await;
+    assert_eq!(node.run("item", Some("Broken")).await.len(), jobs);
+    (batch, ids)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn history_quota_retains_jobs_that_a_retry_needs() {
+    let (_server, node) = start().await;
+    let steps = json!({ "jobs": [
+        { "name": "first", "job": { "kind": "first" } },
+        { "name": "second", "job": { "kind": "second", "maxAttempts": 1 } },
+    ] });
+    let workflow = node.call("WorkflowService/RunWorkflow", steps).await["id"].take();
+    assert_eq!(node.run("first", None).await.len(), 1);
+    let (batch, dead) = failed_batch(&node, 1).await;
+    exceed_history_quota(&node).await;
+
+    node.job(&dead[0]).await;
+    let retried = node.call("BatchService/RetryBatch", json!({ "id": batch })).await;
+    assert_eq!(number(&retried["jobs"]), 1);
+    node.run("second", Some("Broken")).await;
+    let retried = node
+        .call("WorkflowService/RetryWorkflow", json!({ "id": workflow }))
+        .await;
+    assert_eq!(number(&retried["jobs"]), 1);
+}

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use muster_core::{HistoryCommand, HistoryQuotaRow, JobFilter, JobId, LogIndex, TenantId};
+use muster_core::{
+    BatchRow, Core, HistoryCommand, HistoryQuotaRow, JobFilter, JobId, JobRow, JobState, LogIndex, TenantId,
+    WorkflowRow,
+};
 use tokio::time::{Instant, Sleep};
 
 use super::runner::LeaderTask;
@@ -22,19 +25,21 @@ const PAGE: usize = 32;
 const GROWTH_DIVISOR: u64 = 10;
 /// The maximum number of finished jobs that one command can delete by id.
 const DELETE_MAX: usize = 1_000;
+/// The maximum number of job ids that one measurement collects. The next check continues with the remaining jobs.
+const EXCESS_MAX: usize = 100 * DELETE_MAX;
 
 /// The finished jobs that must be removed so that a tenant's history fits into its quota.
 #[derive(Default)]
 struct Excess {
     /// If set, all of the tenant's jobs that finished at or before this log index are removed.
     up_to: Option<LogIndex>,
-    /// More recent jobs that are removed by id: each exceeds the quota alone, or finished in the same log entry as jobs
-    /// that fit.
+    /// More recent jobs that are removed by id: each exceeds the quota alone, finished in the same log entry as jobs
+    /// that fit, or may be more recent than a job that a retry needs.
     jobs: Vec<JobId>,
 }
 
 impl Excess {
-    fn commands(self, tenant: &str) -> impl Iterator<Item = HistoryCommand> + use<> {
+    fn commands(&self, tenant: &str) -> Vec<HistoryCommand> {
         let purge = self.up_to.map(|as_of| HistoryCommand::Purge {
             tenant: tenant.into(),
             filter: JobFilter {
@@ -42,11 +47,11 @@ impl Excess {
                 ..JobFilter::default()
             },
         });
-        let delete = (!self.jobs.is_empty()).then(|| HistoryCommand::Delete {
+        let deletes = self.jobs.chunks(DELETE_MAX).map(|jobs| HistoryCommand::Delete {
             tenant: tenant.into(),
-            jobs: self.jobs,
+            jobs: jobs.to_vec(),
         });
-        purge.into_iter().chain(delete)
+        purge.into_iter().chain(deletes).collect()
     }
 }
 
@@ -80,6 +85,39 @@ fn needs_measuring(quota: &HistoryQuotaRow, last: Option<&(HistoryQuotaRow, u64)
     })
 }
 
+/// Returns whether a workflow is running or can be retried.
+fn may_retry_workflow(row: &WorkflowRow) -> bool {
+    row.ended_at == 0 || row.retry_window != 0
+}
+
+fn may_retry_batch(row: &BatchRow) -> bool {
+    !row.cancelled && row.counts.failed() > 0
+}
+
+/// Returns whether a retry of the finished job's workflow or batch would read the job from the history.
+fn is_needed_for_retry(core: &Core, job: &JobRow) -> bool {
+    let is_step = job.spec.member().is_some_and(|member| {
+        core.workflow(job.tenant, member.workflow).is_some_and(|row| {
+            may_retry_workflow(row) && (!row.tracks_runs() || row.step(member.position) == job.spec.id)
+        })
+    });
+    let has_failed = matches!(job.state, JobState::Dead | JobState::Expired) && job.redriven_as.is_none();
+    let is_retried_with = |batch| core.batch(job.tenant, batch).is_some_and(may_retry_batch);
+    is_step
+        || (has_failed
+            && job
+                .spec
+                .batch()
+                .is_some_and(|membership| membership.batches().any(is_retried_with)))
+}
+
+/// Returns whether any of the tenant's workflows or batches may need finished jobs for a retry.
+fn may_retry_any(core: &Core, tenant: TenantId) -> bool {
+    // Top-level batches also count the jobs of nested batches, which can be retried only if no enclosing batch is
+    // cancelled.
+    core.workflows(tenant, None).any(may_retry_workflow) || core.batches(tenant, None, None).any(may_retry_batch)
+}
+
 impl Api {
     async fn enforce_history_quotas(&self, measured: &mut Measured) -> Result<(), Error> {
         let due: Vec<HistoryQuotaRow> = self.raft().read(|core| {
@@ -91,15 +129,18 @@ impl Api {
         });
         for quota in due {
             let (size, excess) = self.measure_history(quota).await?;
-            let deadline = Instant::now() + TIMEOUT;
-            self.linearize(deadline).await?;
-            // An operator may have raised the quota while the history was being measured.
-            let is_current = self.raft().read(|core| {
-                core.history_quota(quota.tenant)
-                    .is_some_and(|now| now.bytes_max == quota.bytes_max)
-            });
             let tenant = self.tenant_name(quota.tenant);
-            for command in excess.commands(&tenant).filter(|_| is_current).collect::<Vec<_>>() {
+            for command in excess.commands(&tenant) {
+                let deadline = Instant::now() + TIMEOUT;
+                self.linearize(deadline).await?;
+                // An operator may have raised the quota while the history was being measured.
+                let is_current = self.raft().read(|core| {
+                    core.history_quota(quota.tenant)
+                        .is_some_and(|now| now.bytes_max == quota.bytes_max)
+                });
+                if !is_current {
+                    break;
+                }
                 tracing::info!(
                     tenant,
                     quota = quota.bytes_max,
@@ -107,33 +148,46 @@ impl Api {
                 );
                 self.propose(command.into(), deadline).await?;
             }
-            measured.insert(quota.tenant, (quota, size));
+            if excess.jobs.len() < EXCESS_MAX {
+                measured.insert(quota.tenant, (quota, size));
+            }
         }
         Ok(())
     }
 
     /// Returns the total size of the tenant's newest finished jobs that fit into its history quota, and the jobs that
-    /// do not fit.
+    /// do not fit. Jobs that a retry needs are neither counted nor removed.
     async fn measure_history(&self, quota: HistoryQuotaRow) -> Result<(u64, Excess), Error> {
         let (mut size, mut excess, mut cursor) = (0, Excess::default(), None);
-        let mut full_at = None;
+        let (mut full_at, mut deletes_by_id) = (None, false);
         loop {
             let read = move |store: &muster_store::StateStore| {
                 store.history_list(quota.tenant, &JobFilter::default(), cursor, PAGE, HISTORY_BUDGET)
             };
             let (jobs, next) = self.read_history(Instant::now() + TIMEOUT, read).await?;
             for job in jobs {
-                if full_at.is_some_and(|index| job.changed_index < index) || excess.jobs.len() == DELETE_MAX {
-                    excess.up_to = Some(job.changed_index);
+                let is_too_old = full_at.is_some_and(|index| job.changed_index < index);
+                if !deletes_by_id && (is_too_old || excess.jobs.len() == DELETE_MAX) {
+                    // A purge up to a log index cannot skip the jobs that a retry needs.
+                    deletes_by_id = self.raft().read(|core| may_retry_any(core, quota.tenant));
+                    if !deletes_by_id {
+                        excess.up_to = Some(job.changed_index);
+                        return Ok((size, excess));
+                    }
+                }
+                if excess.jobs.len() == EXCESS_MAX {
                     return Ok((size, excess));
                 }
+                if job.spec.extras.is_some() && self.raft().read(|core| is_needed_for_retry(core, &job)) {
+                    continue;
+                }
                 let bytes = job.history_bytes();
-                if size + bytes <= quota.bytes_max {
+                if !is_too_old && size + bytes <= quota.bytes_max {
                     size += bytes;
                     continue;
                 }
                 excess.jobs.push(job.spec.id);
-                if bytes <= quota.bytes_max {
+                if full_at.is_none() && bytes <= quota.bytes_max {
                     full_at = Some(job.changed_index);
                 }
             }
