@@ -186,3 +186,13 @@ async fn history_quota_retains_jobs_that_a_retry_needs() {
         .await;
     assert_eq!(number(&retried["jobs"]), 1);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn history_quota_records_deletions_in_the_audit_log() {
+    let (_server, node) = start().await;
+    exceed_history_quota(&node).await;
+    let log = muster(&["audit", "list"], &[("MUSTER_ADDRESS", node.0.as_str())])
+        .await
+        .assert_success();
+    assert!(log.stdout.contains("EnforceHistoryQuota"), "{}", log.stdout);
+}

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use muster_core::{
-    BatchRow, Core, HistoryCommand, HistoryQuotaRow, JobFilter, JobId, JobRow, JobState, LogIndex, TenantId,
-    WorkflowRow,
+    AuditedCall, BatchRow, Command, Core, HistoryCommand, HistoryQuotaRow, JobFilter, JobId, JobRow, JobState,
+    LogIndex, TenantId, WorkflowRow,
 };
 use tokio::time::{Instant, Sleep};
 
@@ -52,6 +52,30 @@ impl Excess {
             jobs: jobs.to_vec(),
         });
         purge.into_iter().chain(deletes).collect()
+    }
+}
+
+/// Attaches an audit record to a command that enforces a tenant's history quota.
+fn audited(command: HistoryCommand, tenant: &str, bytes_max: u64) -> Command {
+    let removed = match &command {
+        HistoryCommand::Purge { filter, .. } => format!(r#","asOf":"{}""#, filter.as_of),
+        HistoryCommand::Delete { jobs, .. } => format!(r#","jobs":{}"#, jobs.len()),
+        HistoryCommand::Set(_) | HistoryCommand::Trim { .. } => String::new(),
+    };
+    let call = AuditedCall {
+        action: "EnforceHistoryQuota".into(),
+        key: 0,
+        caller: "leader".into(),
+        from: "".into(),
+        tenant: tenant.into(),
+        object: tenant.into(),
+        detail: format!(r#"{{"bytesMax":"{bytes_max}"{removed}}}"#).into(),
+        request: "".into(),
+        account: None,
+    };
+    Command::Audited {
+        call: Box::new(call),
+        command: Box::new(command.into()),
     }
 }
 
@@ -146,7 +170,8 @@ impl Api {
                     quota = quota.bytes_max,
                     "the history exceeds its quota; removing finished jobs"
                 );
-                self.propose(command.into(), deadline).await?;
+                self.propose(audited(command, &tenant, quota.bytes_max), deadline)
+                    .await?;
             }
             if excess.jobs.len() < EXCESS_MAX {
                 measured.insert(quota.tenant, (quota, size));
