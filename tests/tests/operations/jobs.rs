@@ -196,3 +196,14 @@ async fn history_quota_records_deletions_in_the_audit_log() {
         .assert_success();
     assert!(log.stdout.contains("EnforceHistoryQuota"), "{}", log.stdout);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batch_retry_does_not_count_purged_jobs() {
+    let (_server, node) = start().await;
+    let (batch, _) = failed_batch(&node, 2).await;
+    muster(&["history", "purge", "--all"], &[("MUSTER_ADDRESS", node.0.as_str())])
+        .await
+        .assert_success();
+    let retried = node.call("BatchService/RetryBatch", json!({ "id": batch })).await;
+    assert_eq!(number(&retried["jobs"]), 0);
+}

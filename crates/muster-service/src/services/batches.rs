@@ -1,10 +1,12 @@
 //! `BatchService`: opens, seals, extends, reads, cancels and retries batches.
 
 use muster_core::{
-    BatchCommand, BatchRow, Core, Entrance, JobId, JobSpec, LeaseId, NewBatch, Occasion, Origin, Refusal, Reply,
-    Timestamp,
+    BatchCommand, BatchRow, Core, Entrance, JobFilter, JobId, JobSpec, JobState, LeaseId, NewBatch, Occasion, Origin,
+    Refusal, Reply, Timestamp,
 };
 use muster_proto::v1;
+use muster_store::StateStore;
+use tokio::time::Instant;
 
 use crate::admission::pending::check_size;
 use crate::api::{Api, unexpected};
@@ -15,6 +17,7 @@ use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::ids::IdGenerator;
 use crate::services::jobs::cancel::grace;
+use crate::services::jobs::list::HISTORY_BUDGET;
 use crate::validate;
 
 impl Api {
@@ -207,7 +210,7 @@ impl Api {
         if let Some(id) = std::iter::once(&row.id).chain(&row.within).find(is_cancelled) {
             return Err(Refusal::BatchCancelled(*id).into());
         }
-        let jobs = row.counts.failed();
+        let jobs = self.count_retryable(&row, caller.deadline).await?;
         if jobs == 0 {
             return Ok(v1::RetryBatchResponse::default());
         }
@@ -222,6 +225,28 @@ impl Api {
         };
         let redrive = self.start_redrive(caller, request).await?.id;
         Ok(v1::RetryBatchResponse { jobs, redrive })
+    }
+
+    /// Returns the number of the batch's failed jobs that are still in the history. If one read cannot examine them
+    /// all, returns the batch's own count, which is an upper bound.
+    async fn count_retryable(&self, row: &BatchRow, deadline: Instant) -> Result<u64, Error> {
+        let (tenant, failed) = (row.tenant, row.counts.failed());
+        if failed == 0 {
+            return Ok(0);
+        }
+        let filter = JobFilter {
+            batch: Some(row.id),
+            states: vec![JobState::Dead, JobState::Expired],
+            unrevived: true,
+            ..JobFilter::default()
+        };
+        let read = move |store: &StateStore| store.history_list(tenant, &filter, None, HISTORY_BUDGET, HISTORY_BUDGET);
+        let (jobs, next) = self.read_history(deadline, read).await?;
+        Ok(if next.is_some() {
+            failed
+        } else {
+            failed.min(jobs.len() as u64)
+        })
     }
 }
 
