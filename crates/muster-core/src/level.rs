@@ -209,6 +209,8 @@ features! {
         ReplayIsolation,
         /// The redrive of a dead job that blocks other jobs of its ordering key is exempt from the quota.
         UnblockingRedrives,
+        /// A job stays in debug mode when an enqueue with the same unique key replaces its payload and metadata.
+        MergeKeepsDebugMode,
         /// Purging a tenant also removes the state of its rate limiters, which otherwise remains until it expires.
         PurgeResetsLimiters,
     }

@@ -9,6 +9,7 @@ use crate::apply::out_of_range;
 use crate::attempt::Attempts;
 use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
+use crate::jobs::debug::DEBUG_KEY;
 use crate::jobs::job::{JobRow, JobSpec, JobState, Start};
 use crate::jobs::live::Persistence;
 use crate::level::Feature;
@@ -175,6 +176,7 @@ impl Core {
         let restart = self.restart_at(number, &spec);
         let job = &self.jobs[number];
         let previous = job.state;
+        let keeps_debug = self.has(Feature::MergeKeepsDebugMode) && job.spec.is_debug();
         let (id, lane, waited) = (job.spec.id, job.lane, previous == JobState::Available);
         // The checkpoint and steps of earlier attempts belong to the old payload.
         if job.rare.is_some() {
@@ -196,6 +198,9 @@ impl Core {
         let marks = run.map(|(name, instant)| marks(name.into(), instant.into()));
         own.metadata.clone_from(&spec.metadata);
         own.add_metadata(marks.into_iter().flatten());
+        if keeps_debug {
+            own.add_metadata([(DEBUG_KEY.into(), "true".into())]);
+        }
         own.schema_version = spec.schema_version;
         if let Some((start, available_at)) = restart {
             own.start = start;

@@ -441,3 +441,18 @@ fn return_existing_does_not_return_a_job_that_is_being_cancelled() {
     });
     assert_eq!(started, (vec![], vec![2]));
 }
+
+#[test]
+fn merged_enqueue_keeps_debug_mode() {
+    for (level, is_debug) in [(THIRD_RELEASE, false), (Feature::MergeKeepsDebugMode.level(), true)] {
+        let mut bed = Harness::at_level(level);
+        assert_eq!(call(&mut bed, 1, Until::Finished, OnConflict::Replace), Ok((1, false)));
+        let debug = DebugCommand::Job {
+            tenant: "default".into(),
+            job: JobId(1),
+        };
+        assert_eq!(bed.one(debug.into()), Reply::Done);
+        assert_eq!(call(&mut bed, 2, Until::Finished, OnConflict::Replace), Ok((1, true)));
+        assert_eq!(bed.row(1).spec.is_debug(), is_debug, "level {level}");
+    }
+}
