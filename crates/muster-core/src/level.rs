@@ -213,6 +213,8 @@ features! {
         MergeKeepsDebugMode,
         /// Purging a tenant also removes the state of its rate limiters, which otherwise remains until it expires.
         PurgeResetsLimiters,
+        /// The extended retention of a job in debug mode is not metered as storage.
+        UnmeteredDebugRetention,
     }
 }
 

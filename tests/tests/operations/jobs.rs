@@ -207,3 +207,21 @@ async fn batch_retry_does_not_count_purged_jobs() {
     let retried = node.call("BatchService/RetryBatch", json!({ "id": batch })).await;
     assert_eq!(number(&retried["jobs"]), 0);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn debug_retention_is_not_metered() {
+    let (server, node) = start().await;
+    node.call(
+        "MonitoringService/SetDebug",
+        json!({ "kind": "mail", "duration": "60s" }),
+    )
+    .await;
+    node.enqueue([json!({ "kind": "mail", "payload": { "json": "x".repeat(1_000) } })])
+        .await;
+    assert_eq!(node.run("mail", None).await[0]["metadata"]["muster-debug"], "true");
+    advance(&server, 2 * MINUTE).await;
+    let usage = node.call("UsageService/GetUsage", json!({})).await;
+    // The default retention is one day, and that of debug mode is seven.
+    let stored = usage["total"]["storedByteDays"].as_f64().unwrap();
+    assert!((1_000.0..2_000.0).contains(&stored), "{usage}");
+}

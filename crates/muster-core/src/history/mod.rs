@@ -90,8 +90,12 @@ impl Core {
 
     /// Returns when a job that finishes now in this state expires from the history, or 0 for never.
     pub(crate) fn leaves_at(&self, tenant: TenantRef, job: &JobSpec, state: JobState) -> Timestamp {
+        self.expiry_of(tenant, job, state, job.is_debug() && self.has(Feature::DebugMode))
+    }
+
+    /// Like [`Self::leaves_at`], but applies the extended retention of debug mode only if `is_debug` is true.
+    pub(crate) fn expiry_of(&self, tenant: TenantRef, job: &JobSpec, state: JobState, is_debug: bool) -> Timestamp {
         let own = &self.tenants[tenant].row.settings.retention;
-        let is_debug = job.is_debug() && self.has(Feature::DebugMode);
         let expiry_in_state = |state| match leaves_at(own, &self.history.row.retention, job, state, self.meta.now) {
             time if time != 0 && is_debug => time.max(self.meta.now.saturating_add(DEBUG_RETENTION)),
             time => time,

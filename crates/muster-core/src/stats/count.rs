@@ -92,8 +92,11 @@ impl Core {
 
     /// Adds a finished job to the statistics, and meters its storage until the end of its retention.
     pub(crate) fn count_finished(&mut self, lane: LaneRef, row: &JobRow) {
-        // A dead job that holds an ordering key has no expiry yet.
         let leaves_at = match row.leaves_at {
+            _ if row.spec.is_debug() && self.has(Feature::UnmeteredDebugRetention) => {
+                self.expiry_of(self.dispatch.lanes()[lane].tenant, &row.spec, row.state, false)
+            }
+            // A dead job that holds an ordering key has no expiry yet.
             0 => self.leaves_at(self.dispatch.lanes()[lane].tenant, &row.spec, row.state),
             time => time,
         };
