@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_encrypted_messages_match_across_keys() {
+    fn encrypted_messages_are_compared_by_nonce() {
         let [a, b, c] = [
             "1;AAAABBBBCCCCDDDDxyz",
             "2;AAAABBBBCCCCDDDDabcd",
