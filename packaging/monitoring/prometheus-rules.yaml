@@ -169,12 +169,12 @@ groups:
           description: See docs/operations/overload.md.
 
       - alert: MusterJobMemoryHigh
-        expr: max by (job) (muster_jobs_memory_bytes / (muster_jobs_memory_limit_bytes > 0)) > 0.8
+        expr: max by (job) (muster_jobs_memory_bytes / (muster_jobs_memory_limit_bytes > 0)) > 0.7
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Live jobs use {{ $value | humanizePercentage }} of their memory limit
-          description: The cluster rejects new jobs at the limit. See docs/operations/overload.md.
+          description: The cluster rejects a single tenant's new jobs at 80%. See docs/operations/overload.md.
 
       - alert: MusterDiskFull
         expr: max by (job) (muster_disk_refusing) > 0

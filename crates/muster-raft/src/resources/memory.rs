@@ -124,16 +124,16 @@ impl MemoryWatch {
             }
             // The two thresholds differ, so that usage near one of them does not flood the log.
             let (used, free) = (now.used, now.free());
-            if !nearly_full && free < limit / 5 {
+            if !nearly_full && free < limit / 10 * 3 {
                 nearly_full = true;
                 tracing::warn!(
                     node = self.node,
                     used,
                     limit,
-                    "memory for live jobs is nearly full; rejecting new jobs from the tenants that use the most (see \
-                     `muster tenant list`)"
+                    "memory for live jobs is nearly full; new jobs from the tenants that use the most may be rejected \
+                     (see `muster tenant list`)"
                 );
-            } else if nearly_full && free > limit / 4 {
+            } else if nearly_full && free > limit / 20 * 7 {
                 nearly_full = false;
                 tracing::info!(node = self.node, used, limit, "memory for live jobs is available again");
             }

@@ -217,6 +217,7 @@ fn memory(memory: &JobsMemory) -> String {
         match part {
             100.. => ": FULL, new jobs are rejected",
             80.. => ": NEARLY FULL, new jobs from the largest tenants are rejected",
+            70.. => ": NEARLY FULL, new jobs from the largest tenants may be rejected",
             _ => "",
         }
     )
@@ -249,6 +250,7 @@ mod tests {
         };
         assert_eq!(describe(512, 0), "512 B used by live jobs, no limit");
         assert_eq!(describe(1 << 30, 4 << 30), "1 GiB of 4 GiB for live jobs, 25%");
+        assert!(describe(79, 100).ends_with("79%: NEARLY FULL, new jobs from the largest tenants may be rejected"));
         assert!(describe(82, 100).ends_with("82%: NEARLY FULL, new jobs from the largest tenants are rejected"));
         assert!(describe(100, 100).ends_with("100%: FULL, new jobs are rejected"));
     }
