@@ -161,3 +161,20 @@ async fn an_invalid_rule_is_rejected_with_its_field() {
     node.rejects("AlertService/DeleteAlertRule", json!({ "name": "a" }), "does not exist")
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn schedule_rule_fires_when_consecutive_ticks_are_skipped() {
+    let (server, node) = start().await;
+    set(&node, "schedule", json!({ "schedule": {} })).await;
+    let schedule = json!({ "name": "minutely", "cron": "* * * * *", "job": { "kind": "sync" } });
+    node.call("ScheduleService/CreateSchedule", json!({ "schedule": schedule }))
+        .await;
+    // No worker runs the job of the first tick, so the later ticks are skipped.
+    for _ in 0..4 {
+        advance(&server, MINUTE).await;
+    }
+    until_firing(&node, &["schedule minutely"]).await;
+    let rules = node.call("AlertService/ListAlerts", json!({})).await;
+    let summary = rules["rules"][0]["firing"][0]["summary"].as_str().unwrap();
+    assert!(summary.contains("ticks in a row"), "{summary}");
+}

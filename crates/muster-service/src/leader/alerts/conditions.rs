@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use muster_core::{
-    AlertCondition, AlertGrouping, AlertRow, AlertRule, Counts, JobState, LaneLoad, Millis, Name, Resolution,
+    AlertCondition, AlertGrouping, AlertRow, AlertRule, Cause, Counts, JobState, LaneLoad, Millis, Name, Resolution,
     ScheduleView, StatsRow, TickOutcome, Timestamp, instant_text,
 };
 
@@ -94,6 +94,12 @@ pub(super) fn schedule_problem(schedule: &ScheduleView, from: Timestamp) -> Opti
         )),
         TickOutcome::Refused(reason) => Some(format!(
             "The job of schedule {name} for {} was rejected: {reason}.",
+            instant_text(record.last)
+        )),
+        // A single skipped tick is the normal effect of the overlap policy on a run that is slightly late.
+        TickOutcome::Overlapped if record.cause == Cause::Tick && record.count > 1 => Some(format!(
+            "Schedule {name} skipped {} ticks in a row, most recently at {}, because an earlier job had not finished.",
+            record.count,
             instant_text(record.last)
         )),
         _ => None,
