@@ -35,6 +35,8 @@ pub struct LaneLoad {
     pub mean_run: Option<Millis>,
     /// Whether a connected worker accepts these jobs.
     pub served: bool,
+    /// Whether connected workers accept these jobs, but all of them are draining.
+    pub draining: bool,
     /// The number of slots per worker in the largest group of equivalent workers that accept these jobs, or 0 if there
     /// is none.
     pub worker_slots: u32,
@@ -116,6 +118,8 @@ impl Core {
             throttled: gate.throttled_until != 0,
         });
         let classes = lane.classes.iter().map(|class| &self.dispatch.classes()[*class]);
+        let draining = !lane.classes.is_empty()
+            && (lane.classes.iter()).all(|class| self.dispatch.classes()[*class].is_draining());
         let (available, running) = (lane.available() as u64, u64::from(lane.running));
         LaneLoad {
             number: number.raw(),
@@ -135,8 +139,29 @@ impl Core {
                 .unwrap_or_default()
                 .1,
             served: !lane.classes.is_empty(),
+            draining,
             paused: gates().any(|(gate, _)| self.pause_note(gate).is_some()),
             limits: limits.collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::*;
+    use crate::*;
+
+    #[test]
+    fn lane_is_draining_while_all_of_its_workers_are() {
+        let draining = |bed: &Harness| bed.core.lane_loads(None, 0, 10).0[0].draining;
+        let mut bed = Harness::new();
+        bed.enqueue(job(1));
+        assert!(!draining(&bed));
+        bed.open(1, 1);
+        assert!(!draining(&bed));
+        bed.one(Command::QuietSession { session: SessionId(1) });
+        assert!(draining(&bed));
+        bed.open(2, 1);
+        assert!(!draining(&bed));
     }
 }

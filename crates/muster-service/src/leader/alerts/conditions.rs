@@ -14,7 +14,7 @@ pub(super) struct Waiting {
     available: u64,
     /// The longest wait of a job that is not paused.
     longest: Option<Millis>,
-    /// The longest wait of a job that is not paused and that no worker accepts.
+    /// The longest wait of a job that is not paused and that no worker accepts, except workers that are draining.
     longest_unserved: Option<Millis>,
 }
 
@@ -27,7 +27,7 @@ impl Waiting {
         Self {
             available: lane.available,
             longest,
-            longest_unserved: longest.filter(|_| !lane.served),
+            longest_unserved: longest.filter(|_| !lane.served || lane.draining),
         }
     }
 

@@ -150,6 +150,7 @@ fn idle_lane((tenant, queue, kind): SeriesKey, counts: &Counts) -> Option<LaneLo
         requires_labels: false,
         mean_run: Some(counts.slot_ms.checked_div(counts.started)?.max(1)),
         served: false,
+        draining: false,
         worker_slots: 0,
         paused: false,
         limits: Vec::new(),

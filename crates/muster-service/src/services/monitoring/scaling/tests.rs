@@ -19,6 +19,7 @@ fn lane(available: u64, running: u64, mean_run: Option<Millis>) -> LaneLoad {
         requires_labels: false,
         mean_run,
         served: true,
+        draining: false,
         worker_slots: 4,
         paused: false,
         limits: Vec::new(),
