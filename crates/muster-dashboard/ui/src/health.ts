@@ -14,8 +14,8 @@ export interface Fault {
 const LAG_MAX = 50_000;
 /** Milliseconds by which a clock may be off. */
 const CLOCK_MAX = 1000;
-/** Part of the memory for jobs from which on the greediest tenants are refused soon. */
-const MEMORY_MAX = 0.9;
+/** The share of the job memory above which the dashboard warns. A single tenant is rejected at 80%. */
+const MEMORY_MAX = 0.7;
 
 /** Can anything change now: a leader is known, and a majority of the voters answers. */
 export const leads = (status: Status): boolean => {

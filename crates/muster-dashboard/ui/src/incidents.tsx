@@ -69,8 +69,8 @@ const firingAlerts = ({ tenant: owner, rule, firing = [] }: AlertRuleStatus): In
   firing.map(({ subject, since, summary }) => ({
     id: `alert ${owner} ${rule.name} ${subject}`,
     label: 'alert',
-    title: <>Alert <b>{rule.name}</b>{inTenant(owner)}: <AlertSummary text={summary} owner={owner} /></>,
-    more: `Firing since ${formatTime(since)} (${ago(since)})`,
+    title: <>Alert <b>{rule.name}</b>{inTenant(owner)} fired {ago(since)}: <AlertSummary text={summary} owner={owner} /></>,
+    more: `Firing since ${formatTime(since)}. The figures are from that time`,
     children: <To page="alerts" query={{ tenant: owner }} class="button">View alert</To>,
   }));
 

@@ -49,7 +49,7 @@ const remove = (name: string): void =>
 
 const subjectLink = (rule: AlertRule, name: string | undefined): ComponentChildren => {
   const page = rule.schedule ? 'schedule' : rule.grouping === 'ALERT_GROUPING_QUEUE' ? 'queue' : 'kind';
-  return name ? <span class="nowrap">{page} <To page={page} query={{ name }}>{name}</To></span> : 'all selected jobs';
+  return name ? <span class="nowrap">{page} <To page={page} query={{ name }} class="inline">{name}</To></span> : 'all selected jobs';
 };
 
 const Firing = ({ rules }: { rules: AlertRuleStatus[] }): JSX.Element => {
