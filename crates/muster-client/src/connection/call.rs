@@ -83,6 +83,7 @@ where
     let mut maybe_done = false;
     let mut rejections = 0;
     let mut last: Option<Reason> = None;
+    let call_started = Instant::now();
     loop {
         let pick = members.pick_as(prefer);
         let now = Instant::now();
@@ -114,7 +115,10 @@ where
                 if members.are_all_foreign() {
                     return Err(final_error(reason, maybe_done));
                 }
-                last = Some(reason);
+                // If the deadline interrupts an attempt that had less than half of the call's time, the earlier failure
+                // is the better explanation.
+                let cut_short = Instant::now() >= deadline && started.elapsed() < started - call_started;
+                last = last.filter(|_| cut_short).or(Some(reason));
                 continue;
             }
         };

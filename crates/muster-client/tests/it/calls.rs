@@ -1,6 +1,6 @@
 //! Tests for unary calls: node rotation, deadlines, waiting and watching.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use muster_client::{
@@ -77,7 +77,7 @@ async fn read_without_cluster_response_is_not_done() {
 #[tokio::test]
 async fn non_muster_grpc_server_is_reported_immediately() {
     let address = foreign_server().await;
-    let started = std::time::Instant::now();
+    let started = Instant::now();
     let connected = within(Client::connect([address.clone()])).await.unwrap_err();
     let client = Client::builder().addresses([address.clone()]).connect_lazy().unwrap();
     let called = within(client.cancel(JobId::new())).await.unwrap_err();
@@ -329,4 +329,26 @@ async fn bulk_calls_reject_unsupported_filters_and_empty_patch() {
         ..NewRedrive::default()
     };
     assert_eq!(client.start_redrive(&redrive).await.map_err(invalid), Err("merge_json"));
+}
+
+#[tokio::test]
+async fn connection_attempt_cut_short_by_deadline_does_not_hide_earlier_failure() {
+    const DEADLINE: Duration = Duration::from_secs(3);
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    // The server rejects connections with a TLS alert for the first half of the call, and then stops responding.
+    tokio::spawn(async move {
+        let mut first_connection = None;
+        while let Ok((mut stream, _)) = listener.accept().await {
+            if first_connection.get_or_insert_with(Instant::now).elapsed() < DEADLINE / 2 {
+                let _ = stream.write_all(&[21, 3, 3, 0, 2, 2, 50]).await;
+                let _ = stream.shutdown().await;
+            }
+            tokio::spawn(async move { tokio::io::copy(&mut stream, &mut tokio::io::sink()).await });
+        }
+    });
+    let client = Client::builder().addresses([address]).deadline(DEADLINE);
+    let error = within(client.connect_lazy().unwrap().cancel(JobId::new())).await;
+    let error = error.unwrap_err().to_string();
+    assert!(error.contains("this port requires TLS"), "{error}");
 }
