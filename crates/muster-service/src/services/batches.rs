@@ -20,6 +20,11 @@ use crate::services::jobs::cancel::grace;
 use crate::services::jobs::list::HISTORY_BUDGET;
 use crate::validate;
 
+/// The number of jobs per read while a batch's failed jobs are counted. Each can have a payload of several MiB.
+const COUNT_PAGE: usize = 32;
+/// The maximum number of such reads for one retry.
+const COUNT_PAGES_MAX: usize = 8;
+
 impl Api {
     pub(crate) async fn open_batch(
         &self,
@@ -227,26 +232,31 @@ impl Api {
         Ok(v1::RetryBatchResponse { jobs, redrive })
     }
 
-    /// Returns the number of the batch's failed jobs that are still in the history. If one read cannot examine them
-    /// all, returns the batch's own count, which is an upper bound.
+    /// Returns the number of the batch's failed jobs that are still in the history. If a limited number of reads cannot
+    /// examine them all, returns the batch's own count, which is an upper bound.
     async fn count_retryable(&self, row: &BatchRow, deadline: Instant) -> Result<u64, Error> {
         let (tenant, failed) = (row.tenant, row.counts.failed());
-        if failed == 0 {
-            return Ok(0);
+        let (mut found, mut cursor) = (0, None);
+        for _ in 0..COUNT_PAGES_MAX {
+            if found >= failed {
+                break;
+            }
+            let filter = JobFilter {
+                batch: Some(row.id),
+                states: vec![JobState::Dead, JobState::Expired],
+                unrevived: true,
+                ..JobFilter::default()
+            };
+            let read =
+                move |store: &StateStore| store.history_list(tenant, &filter, cursor, COUNT_PAGE, HISTORY_BUDGET);
+            let (jobs, next) = self.read_history(deadline, read).await?;
+            found += jobs.len() as u64;
+            if next.is_none() {
+                return Ok(found.min(failed));
+            }
+            cursor = next;
         }
-        let filter = JobFilter {
-            batch: Some(row.id),
-            states: vec![JobState::Dead, JobState::Expired],
-            unrevived: true,
-            ..JobFilter::default()
-        };
-        let read = move |store: &StateStore| store.history_list(tenant, &filter, None, HISTORY_BUDGET, HISTORY_BUDGET);
-        let (jobs, next) = self.read_history(deadline, read).await?;
-        Ok(if next.is_some() {
-            failed
-        } else {
-            failed.min(jobs.len() as u64)
-        })
+        Ok(failed)
     }
 }
 
