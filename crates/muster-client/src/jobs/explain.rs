@@ -428,13 +428,6 @@ impl Client {
         Ok(self.diagnose(id).await?.explanation)
     }
 
-    /// Like [`Client::explain`]. Also returns the reason and the remedy if workers for the job's kind are connected but do not
-    /// receive it. A cluster of release 0.3 reports no such problem.
-    pub async fn explain_with_routing(&self, id: JobId) -> Result<(JobExplanation, Option<v1::RoutingProblem>)> {
-        let diagnosis = self.diagnose(id).await?;
-        Ok((diagnosis.explanation, diagnosis.routing))
-    }
-
     /// Like [`Client::explain`], but includes routing problems and abandoned attempts. A cluster of release 0.3 reports
     /// neither.
     pub async fn diagnose(&self, id: JobId) -> Result<JobDiagnosis> {

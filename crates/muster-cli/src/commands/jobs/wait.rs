@@ -38,9 +38,10 @@ async fn report_wait_reason(run: &Run, id: JobId) -> Infallible {
         tokio::time::sleep(pause).await;
         pause = EXPLAIN_INTERVAL;
         // If no node responds, the wait itself reports the failure.
-        let Ok((explained, problem)) = run.client.explain_with_routing(id).await else {
+        let Ok(diagnosis) = run.client.diagnose(id).await else {
             continue;
         };
+        let (explained, problem) = (diagnosis.explanation, diagnosis.routing);
         let cause = explained.reasons.first().map(std::mem::discriminant);
         let status = Some((explained.job.state, cause));
         if status != last_reported
