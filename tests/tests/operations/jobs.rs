@@ -225,3 +225,19 @@ async fn debug_retention_is_not_metered() {
     let stored = usage["total"]["storedByteDays"].as_f64().unwrap();
     assert!((1_000.0..2_000.0).contains(&stored), "{usage}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failed_jobs_of_a_batch_cannot_exceed_twice_the_history_quota() {
+    let (_server, node) = start().await;
+    let batch = node.call("BatchService/OpenBatch", json!({})).await["id"].take();
+    let job = json!({ "kind": "item", "batch": batch, "maxAttempts": 1, "payload": { "json": "x".repeat(30_000) } });
+    node.enqueue(vec![job; 6]).await;
+    assert_eq!(node.run("item", Some("Broken")).await.len(), 6);
+    let quota = json!({ "name": "default", "bytesMax": 65_536 });
+    node.call("UsageService/SetHistoryQuota", quota).await;
+    eventually("four of the six jobs remain", TIMEOUT, async || {
+        let jobs = list(&node.call("JobService/ListJobs", json!({})).await["jobs"]);
+        (jobs.len() == 4).then_some(())
+    })
+    .await;
+}

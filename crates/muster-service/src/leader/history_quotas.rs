@@ -1,6 +1,6 @@
 //! Enforces history quotas on the leader by purging each tenant's oldest finished jobs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use muster_core::{
@@ -27,6 +27,8 @@ const GROWTH_DIVISOR: u64 = 10;
 const DELETE_MAX: usize = 1_000;
 /// The maximum number of job ids that one measurement collects. The next check continues with the remaining jobs.
 const EXCESS_MAX: usize = 100 * DELETE_MAX;
+/// The minimum time between two audited removals for one tenant, so that they cannot displace other audit records.
+const AUDIT_INTERVAL: Duration = Duration::from_mins(10);
 
 /// The finished jobs that must be removed so that a tenant's history fits into its quota.
 #[derive(Default)]
@@ -87,13 +89,16 @@ type Measured = BTreeMap<TenantId, (HistoryQuotaRow, u64)>;
 #[derive(Default)]
 pub(super) struct HistoryQuotas {
     measured: Measured,
+    /// When a removal was last audited, for the tenants that have had one within `AUDIT_INTERVAL`.
+    audited_at: BTreeMap<TenantId, Instant>,
 }
 
 impl LeaderTask for HistoryQuotas {
     const FAILURE: &'static str = "could not enforce a history quota; retrying";
 
     async fn run_once(&mut self, api: &Api) -> Result<(), Error> {
-        api.enforce_history_quotas(&mut self.measured).await
+        self.audited_at.retain(|_, at| at.elapsed() < AUDIT_INTERVAL);
+        api.enforce_history_quotas(self).await
     }
 
     fn pause(&self, _: Duration) -> Sleep {
@@ -110,8 +115,8 @@ fn needs_measuring(quota: &HistoryQuotaRow, last: Option<&(HistoryQuotaRow, u64)
 }
 
 /// Returns whether a workflow is running or can be retried.
-fn may_retry_workflow(row: &WorkflowRow) -> bool {
-    row.ended_at == 0 || row.retry_window != 0
+fn may_retry_workflow(core: &Core, row: &WorkflowRow) -> bool {
+    row.ended_at == 0 || row.retry_window != 0 && row.ended_at.saturating_add(row.retry_window) > core.history_time()
 }
 
 fn may_retry_batch(row: &BatchRow) -> bool {
@@ -122,7 +127,7 @@ fn may_retry_batch(row: &BatchRow) -> bool {
 fn is_needed_for_retry(core: &Core, job: &JobRow) -> bool {
     let is_step = job.spec.member().is_some_and(|member| {
         core.workflow(job.tenant, member.workflow).is_some_and(|row| {
-            may_retry_workflow(row) && (!row.tracks_runs() || row.step(member.position) == job.spec.id)
+            may_retry_workflow(core, row) && (!row.tracks_runs() || row.step(member.position) == job.spec.id)
         })
     });
     let has_failed = matches!(job.state, JobState::Dead | JobState::Expired) && job.redriven_as.is_none();
@@ -139,11 +144,13 @@ fn is_needed_for_retry(core: &Core, job: &JobRow) -> bool {
 fn may_retry_any(core: &Core, tenant: TenantId) -> bool {
     // Top-level batches also count the jobs of nested batches, which can be retried only if no enclosing batch is
     // cancelled.
-    core.workflows(tenant, None).any(may_retry_workflow) || core.batches(tenant, None, None).any(may_retry_batch)
+    core.workflows(tenant, None).any(|row| may_retry_workflow(core, row))
+        || core.batches(tenant, None, None).any(may_retry_batch)
 }
 
 impl Api {
-    async fn enforce_history_quotas(&self, measured: &mut Measured) -> Result<(), Error> {
+    async fn enforce_history_quotas(&self, task: &mut HistoryQuotas) -> Result<(), Error> {
+        let HistoryQuotas { measured, audited_at } = task;
         let due: Vec<HistoryQuotaRow> = self.raft().read(|core| {
             measured.retain(|tenant, _| core.history_quota(*tenant).is_some());
             core.history_quotas()
@@ -154,6 +161,7 @@ impl Api {
         for quota in due {
             let (size, excess) = self.measure_history(quota).await?;
             let tenant = self.tenant_name(quota.tenant);
+            let is_audited = !audited_at.contains_key(&quota.tenant);
             for command in excess.commands(&tenant) {
                 let deadline = Instant::now() + TIMEOUT;
                 self.linearize(deadline).await?;
@@ -170,8 +178,13 @@ impl Api {
                     quota = quota.bytes_max,
                     "the history exceeds its quota; removing finished jobs"
                 );
-                self.propose(audited(command, &tenant, quota.bytes_max), deadline)
-                    .await?;
+                let command = if is_audited {
+                    audited(command, &tenant, quota.bytes_max)
+                } else {
+                    command.into()
+                };
+                self.propose(command, deadline).await?;
+                audited_at.entry(quota.tenant).or_insert_with(Instant::now);
             }
             if excess.jobs.len() < EXCESS_MAX {
                 measured.insert(quota.tenant, (quota, size));
@@ -181,10 +194,14 @@ impl Api {
     }
 
     /// Returns the total size of the tenant's newest finished jobs that fit into its history quota, and the jobs that
-    /// do not fit. Jobs that a retry needs are neither counted nor removed.
+    /// do not fit. Jobs that a retry needs have a separate allowance of the same size, beyond which they count like
+    /// other jobs.
     async fn measure_history(&self, quota: HistoryQuotaRow) -> Result<(u64, Excess), Error> {
         let (mut size, mut excess, mut cursor) = (0, Excess::default(), None);
-        let (mut full_at, mut deletes_by_id) = (None, false);
+        let (mut full_at, mut deletes_by_id, mut size_for_retries) = (None, false, 0);
+        // Dead jobs that hold an ordering key cannot be deleted.
+        let holders = self.raft().read(|core| core.order_holders(quota.tenant));
+        let holders: BTreeSet<JobId> = holders.into_iter().collect();
         loop {
             let read = move |store: &muster_store::StateStore| {
                 store.history_list(quota.tenant, &JobFilter::default(), cursor, PAGE, HISTORY_BUDGET)
@@ -203,15 +220,21 @@ impl Api {
                 if excess.jobs.len() == EXCESS_MAX {
                     return Ok((size, excess));
                 }
-                if job.spec.extras.is_some() && self.raft().read(|core| is_needed_for_retry(core, &job)) {
+                let bytes = job.history_bytes();
+                if job.spec.extras.is_some()
+                    && size_for_retries + bytes <= quota.bytes_max
+                    && self.raft().read(|core| is_needed_for_retry(core, &job))
+                {
+                    size_for_retries += bytes;
                     continue;
                 }
-                let bytes = job.history_bytes();
                 if !is_too_old && size + bytes <= quota.bytes_max {
                     size += bytes;
                     continue;
                 }
-                excess.jobs.push(job.spec.id);
+                if !holders.contains(&job.spec.id) {
+                    excess.jobs.push(job.spec.id);
+                }
                 if full_at.is_none() && bytes <= quota.bytes_max {
                     full_at = Some(job.changed_index);
                 }
