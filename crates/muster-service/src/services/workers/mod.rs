@@ -19,7 +19,8 @@ fn has_error(report: &AttemptReport) -> bool {
 }
 
 /// Converts a crash to a failure, for a feature level at which workers cannot report crashes. The job is not retried
-/// after its last permitted crash. `crashes_left` includes this crash, and is `None` if the job is unknown.
+/// if this was its last permitted crash, but the converted crash does not reduce the crashes that remain.
+/// `crashes_left` includes this crash, and is `None` if the job is unknown.
 fn crash_as_failure(error: JobError, crashes_left: Option<u32>) -> AttemptOutcome {
     AttemptOutcome::Failed {
         error,
