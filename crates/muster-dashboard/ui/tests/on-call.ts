@@ -329,11 +329,11 @@ scenario('usage is priced, and names in its CSV file are not formulas', '-usage'
   // An explicit first day keeps the jobs in the report if the month changes during the test.
   await s.visit(`usage?from=${new Date(Date.now() - 86_400_000).toISOString().slice(0, 10)}`);
   await s.click('Edit prices');
-  await s.submit('Save prices', { Currency: 'EUR', 'Per million jobs': '1500000' });
+  await s.submit('Save prices', { Currency: 'EUR', 'Per million jobs': '1500000.1234567' });
   await s.see('tr', '-2-3', '1.50 EUR', '3.00 EUR');
   await s.see('tr', 'Failed attempts', '1 attempt');
   const [download] = await Promise.all([s.page.waitForEvent('download'), s.click('Download CSV')]);
   const [header, row] = (await readFile(await download.path(), 'utf8')).split('\r\n');
   assert.match(header ?? '', /^"tenant","kind","jobs","attempts","slot_seconds",/);
-  assert.match(row ?? '', /^"'-usage","'-2-3",2,1,.*,3,1\.5,[\d.]*,"EUR"$/);
+  assert.match(row ?? '', /^"'-usage","'-2-3",2,1,.*,3,1\.500000123457,[\d.]*,"EUR"$/);
 });

@@ -46,6 +46,10 @@ const slotHours = (seconds: Count | undefined): string => decimal(number(seconds
 const getUsage = (request: GetUsageRequest): Promise<GetUsageResponse> => read('UsageService/GetUsage', request);
 
 const CSV_FIGURES = ['jobs', 'attempts', 'slotSeconds', 'payloadBytes', 'storedByteDays', 'cost', 'costPerJob', 'projectedCost'] as const;
+/** The decimal places of the costs in the CSV file, as in `muster usage --csv`. */
+const CSV_DECIMALS: Record<string, number | undefined> = { cost: 6, costPerJob: 12, projectedCost: 6 };
+
+const rounded = (name: string, value: number): number => (name in CSV_DECIMALS ? Number(value.toFixed(CSV_DECIMALS[name])) : value);
 
 /** Downloads every row of the report, including the rows beyond the first page. */
 const download = async (request: GetUsageRequest, dimensions: Dimension[]): Promise<void> => {
@@ -56,7 +60,7 @@ const download = async (request: GetUsageRequest, dimensions: Dimension[]): Prom
     rows.push(...(page.rows ?? []));
   }
   const header = [...dimensions, ...CSV_FIGURES.map((name) => name.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)), 'currency'];
-  const figures = (row: UsageRow): (number | undefined)[] => CSV_FIGURES.map((name) => (name === 'projectedCost' && row[name] === undefined ? undefined : number(row[name])));
+  const figures = (row: UsageRow): (number | undefined)[] => CSV_FIGURES.map((name) => (name === 'projectedCost' && row[name] === undefined ? undefined : rounded(name, number(row[name]))));
   downloadCsv(`muster-usage-${page.from}-${page.to}.csv`, [header, ...rows.map((row) => [...dimensions.map((name) => row[name]), ...figures(row), page.prices?.currency])]);
 };
 
