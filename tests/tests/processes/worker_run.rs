@@ -22,6 +22,7 @@ case $payload in
   retry) [ "$MUSTER_JOB_ATTEMPT" = 2 ] || exit 1 ;;
   reject) printf 'line 1 of the trace\nno such order\n' >&2; exit 65 ;;
   version) printf %s "$MUSTER_JOB_SCHEMA_VERSION" ;;
+  filtered) exec bash -c 'exec > >(tail --pid=$$ -s 0.1 -f /dev/null; cat); printf done' ;;
   flood) head -c 300000 /dev/zero ;;
   hang) tail -f /dev/null & echo $! > "$1/$MUSTER_JOB_ID"; wait ;;
   gate) echo started >&2; cat "$1/gate" ;;
@@ -89,6 +90,9 @@ async fn streams_and_exit_codes_become_results_logs_and_failures() {
     };
     let versioned = client.enqueue_raw(versioned, Enqueue::new()).await.unwrap().id;
     assert_eq!(client.wait(versioned, LONG).await.unwrap().result, "7");
+
+    // A filter writes the output only after the command has exited.
+    assert_eq!(finish("filtered").await.result, "done");
 
     let retried = finish("retry").await;
     assert_eq!((retried.state, retried.attempts), (JobState::Succeeded, 2));

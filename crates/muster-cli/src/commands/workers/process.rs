@@ -15,6 +15,7 @@ use muster_client::{Context, JobError, RawPayload, StopReason};
 use rustix::process::Signal;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
+use tokio::sync::Notify;
 
 use super::guard::Guard;
 use super::process_group::ProcessGroup;
@@ -26,8 +27,8 @@ const RESULT_BYTES_MAX: u64 = 64 << 10;
 const LINE_BYTES_MAX: u64 = 4 << 10;
 /// How many bytes from the end of a failed job command's standard error are reported as the error's details.
 const TAIL_BYTES_MAX: usize = 8 << 10;
-/// How long to keep reading a job command's output after it has exited. Only a process that left the process group can
-/// keep the pipes open.
+/// How long to wait for the end of a job command's output after it has exited: once before its process group is killed,
+/// and once afterwards, when only a process that left the group can keep the pipes open.
 const PIPE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait after a job command exits for a shutdown signal to reach the worker's other processes. A process
 /// manager signals the processes of a service one after another.
@@ -111,14 +112,19 @@ impl JobCommand {
         else {
             return Err(io::Error::other("its standard streams are not connected"));
         };
+        let stdout_closed = Notify::new();
         let mut pipes = pin!(async {
             // A command that does not read its payload closes the pipe, which is not an error.
             let write = async move { drop(stdin.write_all(&payload.data).await) };
-            let result = read_result(stdout, &mut output.result, &mut output.excess);
+            let result = async {
+                let read = read_result(stdout, &mut output.result, &mut output.excess).await;
+                stdout_closed.notify_one();
+                read
+            };
             let ((), result, log) = tokio::join!(write, result, read_log(stderr, context, &mut output.stderr_tail));
             result.and(log)
         });
-        let mut exit = pin!(self.wait(&mut child, group, context));
+        let mut exit = pin!(self.wait(&mut child, group, context, &stdout_closed));
         tokio::select! {
             read = &mut pipes => read.and(exit.await),
             status = &mut exit => tokio::time::timeout(PIPE_TIMEOUT, pipes).await.unwrap_or(Ok(())).and(status),
@@ -152,7 +158,13 @@ impl JobCommand {
 
     /// Waits for a job's command to exit, while sending heartbeats for the job. Stops the command if the attempt is
     /// asked to stop, and kills any processes that it leaves behind.
-    async fn wait(&self, child: &mut Child, group: ProcessGroup<'_>, context: &Context) -> io::Result<Exit> {
+    async fn wait(
+        &self,
+        child: &mut Child,
+        group: ProcessGroup<'_>,
+        context: &Context,
+        stdout_closed: &Notify,
+    ) -> io::Result<Exit> {
         let heartbeats = async {
             let Some(timeout) = context.heartbeat_timeout() else {
                 return std::future::pending().await;
@@ -165,7 +177,14 @@ impl JobCommand {
         let exit = async {
             tokio::select! {
                 biased;
-                status = child.wait() => Ok(self.classify(status?, group).await),
+                status = child.wait() => {
+                    let status = status?;
+                    if status.success() {
+                        // A filter in the process group, such as `tee`, may still be writing the result.
+                        let _ = tokio::time::timeout(PIPE_TIMEOUT, stdout_closed.notified()).await;
+                    }
+                    Ok(self.classify(status, group).await)
+                }
                 reason = context.cancelled() => self.stop(child, group, reason).await.map(|()| Exit::Interrupted),
             }
         };
