@@ -31,6 +31,10 @@ class Colour(enum.Enum):
     BLUE = "blue"
 
 
+class Level(enum.IntEnum):
+    LOW = 1
+
+
 class Span(NamedTuple):
     start: date
     days: int = 1
@@ -162,6 +166,45 @@ def test_argument_arrives_equal(annotation, value, text):
 )
 def test_documented_conversion(annotation, value, expected):
     assert deliver(annotation, value)[0] == expected
+
+
+@pytest.mark.parametrize(
+    ("key_type", "key", "text"),
+    [
+        (Level, Level.LOW, "1"),
+        (Colour, Colour.RED, "1"),
+        (Colour, Colour.BLUE, "blue"),
+        (bool, False, "false"),
+        (float, 1.5, "1.5"),
+        (Literal[1, 2], 2, "2"),
+        (int | None, None, "null"),
+        (date, date(2030, 1, 2), "2030-01-02"),
+        (UserId, ID, str(ID)),
+        (Decimal, Decimal("0.10"), "0.10"),
+    ],
+)
+def test_dictionary_key_arrives_equal(key_type, key, text):
+    annotation, value = list[Box[dict[key_type, int]]], [Box({key: 7})]
+    received, sent = deliver(annotation, value)
+    assert (received, sent) == (value, f'[{{"content":{{"{text}":7}}}}]')
+    assert list(map(type, received[0].content)) == [type(key)]
+    assert attempt(annotation, lambda: value).result == value
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "message"),
+    [
+        (dict[Literal[1, 2], int], {3: 0}, "value: expected keys of type typing.Literal[1, 2], got the JSON key '3'"),
+        (dict[int, int], {1.5: 0}, "value: expected keys of type int, got the JSON key '1.5'"),
+        (dict[float, int], {2**53 + 1: 0}, "value: expected keys of type float"),
+        (Any, {ID: 0, str(ID): 1}, "value has keys that are equal in JSON"),
+        (Any, {(1, 2): 0}, "not tuple"),
+    ],
+)
+def test_invalid_dictionary_key_is_rejected(annotation, value, message):
+    with pytest.raises(muster.InvalidArgument) as error:
+        deliver(annotation, value)
+    assert message in str(error.value)
 
 
 @pytest.mark.skipif(sys.version_info < (3, 12), reason="the type statement needs Python 3.12")

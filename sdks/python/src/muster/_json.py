@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import enum
 import json
@@ -56,9 +57,24 @@ _DECODER = json.JSONDecoder()
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_simplify)
 
 
+def _simplify_keys(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {
+            _simplify(key) if isinstance(key, (*_FROM_TEXT, enum.Enum)) else key: _simplify_keys(item)
+            for key, item in value.items()
+        }
+    if isinstance(value, list | tuple):
+        return list(map(_simplify_keys, value))
+    return value if isinstance(value, str | int | float | None) else _simplify_keys(_simplify(value))
+
+
 def encode(field: str, value: object) -> bytes:
     try:
-        return _ENCODER.encode(value).encode()
+        try:
+            return _ENCODER.encode(value).encode()
+        except TypeError:
+            # The encoder does not call `_simplify` for keys.
+            return _ENCODER.encode(_simplify_keys(value)).encode()
     except (TypeError, ValueError, RecursionError) as error:
         raise InvalidArgument(field, f"cannot be serialised as JSON: {error}") from None
 
@@ -136,9 +152,8 @@ def _convert(field: str, value: Any, annotation: Any) -> Any:
     elif origin in MAPPINGS:
         require(isinstance(value, dict))
         key_type, item_type = arguments or (Any, Any)
-        numbered = unwrap(key_type) is int
         return MAPPINGS[origin](
-            (int(key) if numbered else convert(field, key, key_type), convert(f"{field}.{key}", item, item_type))
+            (_convert_key(field, key, unwrap(key_type)), convert(f"{field}.{key}", item, item_type))
             for key, item in value.items()
         )
     elif hasattr(origin, "model_validate_json"):
@@ -155,6 +170,21 @@ def _convert(field: str, value: Any, annotation: Any) -> Any:
             raise DecodeError(f"{field}: missing {', '.join(sorted(missing))}")
         return origin(**{key: convert(f"{field}.{key}", item, hints.get(key, Any)) for key, item in value.items()})
     return value
+
+
+def _convert_key(field: str, key: str, annotation: Any) -> Any:
+    """JSON keys are strings, so a key can also be the text of a number, a boolean or `null`."""
+    try:
+        return int(key) if annotation is int else convert(field, key, annotation)
+    except ValueError:
+        with contextlib.suppress(ValueError):
+            if not isinstance(scalar := json.loads(key), str | list | dict):
+                converted = convert(field, scalar, annotation)
+                # A float cannot represent every integer.
+                if type(converted) is not float or converted == scalar:
+                    return converted
+    expected = annotation if typing.get_args(annotation) else getattr(annotation, "__name__", annotation)
+    raise DecodeError(f"{field}: expected keys of type {expected}, got the JSON key {reprlib.repr(key)}")
 
 
 def _is_scalar_alias(annotation: Any) -> bool:
