@@ -7,7 +7,7 @@ import traceback
 from collections.abc import Iterator
 from typing import Any
 
-from . import _roundtrip, _tracing
+from . import _results, _tracing
 from . import _values as check
 from ._app import App
 from ._context import CURRENT, DATA_BYTES_MAX, Context
@@ -63,12 +63,11 @@ def success_report(handler: Handler, context: Context, result: Any) -> pb.Attemp
     """Raises a `Permanent` error if the result cannot be stored."""
     report = pb.AttemptReport(job_id=context.id, fence=context.fence)
     report.succeeded.SetInParent()
-    if result is not None:
-        try:
-            raw = isinstance(result, bytes)
-            data = result if raw else _roundtrip.encode("result", result, handler.result_type, complete=False)
-        except InvalidArgument as error:
-            raise ResultInvalid(str(error)) from None
+    try:
+        data = _results.encode(handler.kind, result, handler.result_type)
+    except InvalidArgument as error:
+        raise ResultInvalid(str(error)) from None
+    if data:
         data = context._codec.encrypt_result(context.id, data)
         if len(data) > DATA_BYTES_MAX:
             raise ResultTooLarge(f"the result has {len(data)} bytes; the limit is {DATA_BYTES_MAX}")

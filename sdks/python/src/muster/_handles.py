@@ -9,7 +9,7 @@ from typing import Any, Generic, TypeVar
 
 import grpc
 
-from . import _json, _status
+from . import _results, _status
 from . import _values as check
 from ._connection import Connection
 from ._errors import JobFailed, NotDone, NotFound, WaitTimeout
@@ -124,8 +124,7 @@ class JobHandle(Generic[R]):
         job = yield from self._wait(timeout)
         if job.state != "succeeded":
             raise JobFailed(f"job {job.id} is {job.state}" + (f": {job.error}" if job.error else ""), job)
-        data = job.result_bytes
-        result: R = data if self._result_type is bytes else _json.decode("result", data, self._result_type)  # type: ignore[assignment]
+        result: R = _results.decode(job.result_bytes, self._result_type)
         return result
 
     def _cancel(self, grace: Duration | None = None) -> Op[JobState]:

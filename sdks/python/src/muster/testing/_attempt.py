@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timezone
 from typing import Any, Generic, Literal
 
-from .. import _json, _unset
+from .. import _json, _results, _unset
 from .._app import App
 from .._codec import Codec
 from .._context import Context, StopReason
@@ -182,5 +182,5 @@ class Execution:
             ],
             enqueued=enqueued,
             log=[codec.decrypt_text(line.text) for note in self._notes for line in note.log.lines],
-            _result=result if result is None or result_type is bytes else _json.decode("result", result, result_type),
+            _result=None if result is None else _results.decode(result, result_type),
         )
