@@ -162,6 +162,13 @@ def runaway(directory: str):
     ctypes.PyDLL(None).sleep(3600)
 
 
+@app.job("run-subprocess", max_attempts=1)
+def run_subprocess(directory: str):
+    with subprocess.Popen(["sleep", "3600"]) as process:
+        Path(directory, "subprocess").write_text(str(process.pid))
+        announce(directory)
+
+
 @app.job("crash", max_attempts=1)
 def crash():
     os._exit(7)

@@ -19,7 +19,7 @@ from typing import TypeAlias
 from .._proto import workers_pb2 as pb
 from . import child
 from .board import Board
-from .system import resident_bytes
+from .system import kill_group_on_exit, resident_bytes
 
 log = logging.getLogger("muster")
 
@@ -114,16 +114,19 @@ class ChildProcess(Process):
         self._reader.start()
 
     def _read(self, post: Post, owner: Processes) -> None:
-        with contextlib.suppress(EOFError, OSError):
-            self._pipe.recv_bytes()
-            post(setattr, self, "ready", True)
-            while True:
-                # A handler's forked child can keep the pipe open after the process has died.
-                if wait([self._pipe], 1):
-                    post(owner.on_frame, self, pb.WorkerFrame.FromString(self._pipe.recv_bytes()))
-                elif self._process.exitcode is not None:
-                    break
-        self._process.join(1)
+        with contextlib.ExitStack() as stack:
+            with contextlib.suppress(EOFError, OSError):
+                self._pipe.recv_bytes()
+                # If the supervisor is killed, the handlers' subprocesses must not overlap with the retries.
+                stack.enter_context(kill_group_on_exit(self.pid))
+                post(setattr, self, "ready", True)
+                while True:
+                    # A handler's forked child can keep the pipe open after the process has died.
+                    if wait([self._pipe], 1):
+                        post(owner.on_frame, self, pb.WorkerFrame.FromString(self._pipe.recv_bytes()))
+                    elif self._process.exitcode is not None:
+                        break
+            self._process.join(1)
         self._signal()
         self._process.join()
         self._messages.put(b"")

@@ -5,8 +5,9 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import os
+import signal
 import sys
-from collections.abc import Container
+from collections.abc import Container, Iterator
 
 _PR_SET_PDEATHSIG = 1
 
@@ -15,6 +16,27 @@ def signal_on_parent_exit(number: int) -> None:
     """On Linux, makes the kernel send this signal when the parent process exits, even while the GIL is held."""
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, number)
+
+
+@contextlib.contextmanager
+def kill_group_on_exit(group: int) -> Iterator[None]:
+    """On Linux, makes the kernel kill a process group when the block ends or this process exits, even by SIGKILL.
+
+    Closing one end of a pipe signals the owner of the other end, if that end uses signal-driven I/O. Both ends are
+    configured, because the kernel may close them in either order.
+    """
+    with contextlib.ExitStack() as stack:
+        if sys.platform == "linux":
+            import fcntl
+
+            for end in os.pipe():
+                stack.callback(os.close, end)
+                # The group may have exited already, and a sandbox may not implement these commands.
+                with contextlib.suppress(OSError):
+                    fcntl.fcntl(end, fcntl.F_SETOWN, -group)
+                    fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
+                    fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+        yield
 
 
 def resident_bytes(pid: int) -> int:
