@@ -5,7 +5,7 @@ import signal
 
 import jobs
 import pytest
-from harness import eventually, is_alive, started
+from harness import TIMEOUT, eventually, is_alive, outcomes, started
 
 
 @pytest.mark.parametrize("job", [jobs.run_subprocess, jobs.runaway], ids=["shared", "isolated-holding-the-gil"])
@@ -19,3 +19,36 @@ def test_subprocess_exits_with_a_killed_supervisor(start_worker, queue, tmp_path
     finally:
         for pid in filter(is_alive, pids):
             os.kill(pid, signal.SIGKILL)
+
+
+@pytest.fixture
+def set_sighup():
+    """Sets the action for SIGHUP that workers inherit."""
+    previous = signal.getsignal(signal.SIGHUP)
+    yield lambda action: signal.signal(signal.SIGHUP, action)
+    signal.signal(signal.SIGHUP, previous)
+
+
+def test_sighup_drains_and_does_not_count_as_a_second_signal(start_worker, set_sighup, queue, tmp_path):
+    set_sighup(signal.SIG_DFL)
+    worker = start_worker("--drain=5m")
+    running = jobs.block.using(queue=queue).enqueue(str(tmp_path))
+    [handlers] = started(tmp_path)
+    worker.process.send_signal(signal.SIGHUP)
+    worker.wait_for_log("Shutting down")
+    os.kill(handlers, signal.SIGHUP)
+    worker.process.send_signal(signal.SIGHUP)
+    worker.terminate()
+    (tmp_path / "release").touch()
+    assert worker.wait() == 0
+    assert outcomes(running) == ["succeeded"]
+    assert "Handing back" not in worker.log()
+
+
+def test_sighup_is_ignored_under_nohup(start_worker, set_sighup, queue):
+    set_sighup(signal.SIG_IGN)
+    worker = start_worker()
+    worker.wait_for_log("Connected")
+    worker.process.send_signal(signal.SIGHUP)
+    assert jobs.add.using(queue=queue).enqueue(a=1).result(TIMEOUT) == 2
+    assert "Shutting down" not in worker.log()

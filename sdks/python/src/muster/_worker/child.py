@@ -21,16 +21,16 @@ from .board import Board
 from .isolated import IsolatedRunner
 from .loader import configure_logging, load_app
 from .runner import Runner
-from .system import signal_on_parent_exit
+from .system import signal_on_parent_exit, stop_signals
 
 
 def main(pipe: Connection, board: Board, isolated: bool, target: str, log_level: str, capture_logs: bool) -> NoReturn:
     # The supervisor decides when to stop. A process group keeps Ctrl-C away and lets it kill subprocesses too.
     os.setpgid(0, 0)
     os.set_inheritable(pipe.fileno(), False)
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda *_: None)
-    os.register_at_fork(after_in_child=lambda: signal.signal(signal.SIGTERM, signal.SIG_DFL))
+    for number in stop_signals():
+        signal.signal(number, _ignore_signal)
+    os.register_at_fork(after_in_child=_restore_signals)
     signal_on_parent_exit(signal.SIGKILL)
     faulthandler.enable()
     status = 0
@@ -51,6 +51,16 @@ def main(pipe: Connection, board: Board, isolated: bool, target: str, log_level:
     with contextlib.suppress(Exception):
         _tracing.flush()
     os._exit(status)
+
+
+def _ignore_signal(*_: object) -> None:
+    """Unlike `SIG_IGN`, this action is not inherited by the programs that a handler runs."""
+
+
+def _restore_signals() -> None:
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    if signal.getsignal(signal.SIGHUP) is _ignore_signal:
+        signal.signal(signal.SIGHUP, signal.SIG_DFL)
 
 
 def _serve(app: App, pipe: Connection, board: Board, isolated: bool) -> None:

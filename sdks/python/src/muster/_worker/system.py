@@ -12,6 +12,12 @@ from collections.abc import Container, Iterator
 _PR_SET_PDEATHSIG = 1
 
 
+def stop_signals() -> list[signal.Signals]:
+    """Returns the signals that stop a worker. SIGHUP is omitted if `nohup` or the application has set its action."""
+    hangup = [signal.SIGHUP] if signal.getsignal(signal.SIGHUP) == signal.SIG_DFL else []
+    return [signal.SIGTERM, signal.SIGINT, *hangup]
+
+
 def signal_on_parent_exit(number: int) -> None:
     """On Linux, makes the kernel send this signal when the parent process exits, even while the GIL is held."""
     if sys.platform == "linux":

@@ -24,6 +24,7 @@ from .loader import configure_logging, load_app
 from .processes import Limits
 from .reload import is_reloaded, run_with_reload
 from .supervisor import Plan, Supervisor
+from .system import stop_signals
 
 LOG_LEVELS = ("debug", "info", "warning", "error")
 
@@ -86,7 +87,7 @@ class Worker:
         self._events: queue.SimpleQueue[tuple[Any, ...]] = queue.SimpleQueue()
 
     def run(self) -> None:
-        """Runs jobs until `stop` is called or, on the main thread, until SIGTERM or SIGINT.
+        """Runs jobs until `stop` is called or, on the main thread, until SIGTERM, SIGINT or SIGHUP.
 
         Reconnects indefinitely. Raises `NotDone` if the cluster rejects the worker, and `WorkerError` if the
         application cannot be loaded.
@@ -109,8 +110,16 @@ class Worker:
 
     @contextlib.contextmanager
     def _stopping_on_signals(self) -> Iterator[None]:
-        numbers = (signal.SIGTERM, signal.SIGINT) if threading.current_thread() is threading.main_thread() else ()
-        previous = {number: signal.signal(number, lambda *_: self.stop()) for number in numbers}
+        received: set[int] = set()
+
+        def on_signal(number: int, _: object) -> None:
+            # A closing terminal or a service manager can send SIGHUP with another signal. That must not skip the drain.
+            if not received or (number != signal.SIGHUP and received != {signal.SIGHUP}):
+                self.stop()
+            received.add(number)
+
+        numbers = stop_signals() if threading.current_thread() is threading.main_thread() else []
+        previous = {number: signal.signal(number, on_signal) for number in numbers}
         try:
             yield
         finally:

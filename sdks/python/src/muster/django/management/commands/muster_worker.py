@@ -16,7 +16,7 @@ from muster.django import Backend, _worker
 
 
 class Command(BaseCommand):
-    help = "Run the tasks of a Muster backend until SIGTERM or SIGINT."
+    help = "Run the tasks of a Muster backend until SIGTERM, SIGINT or SIGHUP."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         add = parser.add_argument
