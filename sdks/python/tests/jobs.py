@@ -169,6 +169,17 @@ def run_subprocess(directory: str):
         announce(directory)
 
 
+async def exit_in_subtask():
+    async def leave():
+        sys.exit(3)
+
+    await asyncio.create_task(leave())
+
+
+subtask_exit = app.job("subtask-exit", max_attempts=1)(exit_in_subtask)
+isolated_subtask_exit = app.job("isolated-subtask-exit", isolate=True, max_attempts=1)(exit_in_subtask)
+
+
 @app.job("crash", max_attempts=1)
 def crash():
     os._exit(7)

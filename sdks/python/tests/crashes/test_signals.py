@@ -52,3 +52,13 @@ def test_sighup_is_ignored_under_nohup(start_worker, set_sighup, queue):
     worker.process.send_signal(signal.SIGHUP)
     assert jobs.add.using(queue=queue).enqueue(a=1).result(TIMEOUT) == 2
     assert "Shutting down" not in worker.log()
+
+
+def test_exit_in_a_subtask_fails_only_its_job(start_worker, queue, tmp_path):
+    start_worker()
+    neighbour = jobs.sleep.using(queue=queue).enqueue(str(tmp_path))
+    [pid] = started(tmp_path)
+    for job in (jobs.subtask_exit, jobs.isolated_subtask_exit):
+        assert str(job.using(queue=queue).enqueue().wait(TIMEOUT).error) == "SystemExit: 3"
+    assert jobs.ping.using(queue=queue).enqueue().result(TIMEOUT) == pid
+    assert (neighbour.get().state, neighbour.get().attempts) == ("running", 1)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextvars
 import threading
 from collections.abc import Callable
@@ -21,22 +20,20 @@ class IsolatedRunner(Runner):
 
     def run(self, on_ready: Callable[[], None]) -> None:
         self.outbox.is_shared = False
-        loop = asyncio.new_event_loop()
-        serving = loop.create_task(self.serve(on_ready))
-        serving.add_done_callback(lambda _: loop.stop())
-        loop.run_forever()
+        serving = self._start_serving(on_ready)
+        self._run_loop()
         while not serving.done():
-            helper = threading.Thread(target=loop.run_forever, name="muster-loop", daemon=True)
+            helper = threading.Thread(target=self._run_loop, name="muster-loop", daemon=True)
             helper.start()
             while (work := self._queue.get()) and not work[0].is_async:
                 contextvars.Context().run(self._run_blocking, *work)
-            loop.call_soon_threadsafe(loop.stop)
+            self._loop.call_soon_threadsafe(self._stop_loop)
             helper.join()
             if work:
                 self._start_tasks([work])
             else:
                 super().close()
-            loop.run_forever()
+            self._run_loop()
         serving.result()
 
     def close(self) -> None:
@@ -49,7 +46,7 @@ class IsolatedRunner(Runner):
         for work in blocking:
             if not self._synchronous:
                 self._synchronous = True
-                self._loop.call_soon_threadsafe(self._loop.stop)
+                self._loop.call_soon_threadsafe(self._stop_loop)
             self._queue.put(work)
         for work in coroutines:
             if self._synchronous:

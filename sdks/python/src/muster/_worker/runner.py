@@ -116,11 +116,47 @@ class Runner:
         self._started: set[int] = set()
 
     def run(self, on_ready: Callable[[], None]) -> None:
-        asyncio.run(self.serve(on_ready))
+        serving = self._start_serving(on_ready)
+        asyncio.set_event_loop(self._loop)
+        with contextlib.closing(self._loop):
+            self._run_loop()
+            self._loop.create_task(self._clean_up()).add_done_callback(self._stop_loop)
+            self._run_loop()
+        serving.result()
 
-    async def serve(self, on_ready: Callable[[], None]) -> None:
+    def _start_serving(self, on_ready: Callable[[], None]) -> asyncio.Task[None]:
+        self._loop = asyncio.new_event_loop()
+        serving = self._loop.create_task(self._serve(on_ready))
+        serving.add_done_callback(self._stop_loop)
+        return serving
+
+    def _run_loop(self) -> None:
+        """Runs the event loop until `_stop_loop`.
+
+        asyncio leaves the loop when any task raises `SystemExit` or `KeyboardInterrupt`, and `asyncio.run` would then
+        cancel every job. Resuming the loop delivers the exception only to the handler that awaits the task.
+        """
+        self._is_looping = True
+        while self._is_looping:
+            try:
+                self._loop.run_forever()
+            except (SystemExit, KeyboardInterrupt) as error:
+                log.warning("A task or callback raised %s; the event loop continues", type(error).__name__)
+
+    def _stop_loop(self, _: object = None) -> None:
+        self._is_looping = False
+        self._loop.stop()
+
+    async def _clean_up(self) -> None:
+        tasks = asyncio.all_tasks() - {asyncio.current_task()}
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        await self._loop.shutdown_asyncgens()
+        await self._loop.shutdown_default_executor()
+
+    async def _serve(self, on_ready: Callable[[], None]) -> None:
         """Opens the application's resources, and runs the jobs that `dispatch` receives until `close`."""
-        self._loop = asyncio.get_running_loop()
         try:
             async with contextlib.AsyncExitStack() as stack:
                 for resource in self._app._resources:
