@@ -377,7 +377,10 @@ class Pool:
             attempt.process.outgoing.stops.add(job_id=attempt.id, fence=attempt.fence, reason=reason)
 
     def _lose(self, attempt: Attempt) -> None:
-        log.warning("Job %s (%s) timed out or lost its lease; stopping it", attempt.id, attempt.job.kind)
+        if attempt.has_started:
+            log.warning("Job %s timed out or lost its lease; stopping it", attempt)
+        else:
+            log.warning("Job %s timed out or lost its lease before its handler started", attempt)
         self._forget(attempt)
         self._stop(attempt, _LEASE_LOST)
 
