@@ -53,7 +53,7 @@ def _needs_renaming(model: Any) -> bool:
 
 def key_types(model: Any) -> dict[str, Any]:
     """Returns the annotation for each JSON key from which `validate` reads a field."""
-    hints = {}
+    hints: dict[str, Any] = {}
     for name, field in model.model_fields.items():
         hints |= {path[0]: field.annotation if len(path) == 1 else Any for path in _read_paths(model, name, field)}
         hints[_written_key(name, field)] = field.annotation
