@@ -1,7 +1,7 @@
 // The processes of `muster-jobs work`: signals, isolation, replacement, reloading and health checks.
 
 import assert from "node:assert/strict";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { pathToFileURL } from "node:url";
@@ -31,6 +31,17 @@ describe("supervisor", { concurrency: 4 }, () => {
   const exits = (pid) => until(`process ${pid} exits`, () => hasExited(pid));
   const pidOf = (child, label) => Number(new RegExp(`${label} (\\d+)`).exec(child.output)[1]);
   const ends = (info) => info.history.map((attempt) => attempt.end);
+
+  /** Runs one job of `firstKind`. Processes that start after that do not load until `finishLoading` is called. */
+  async function workWithSlowLoading(t, kind, firstKind = kind) {
+    const gate = join(cluster.directory, kind);
+    const finishLoading = () => rmSync(gate, { force: true });
+    t.after(finishLoading);
+    const child = work(t, kind, { ISOLATE: "1", LOAD_GATE: gate });
+    await result(firstKind, "pid");
+    writeFileSync(gate, "");
+    return { child, finishLoading };
+  }
 
   test("a blocked worker hands back new jobs, is not ready, and obeys SIGTERM", async (t) => {
     const address = `127.0.0.1:${await freePort()}`;
@@ -116,6 +127,30 @@ describe("supervisor", { concurrency: 4 }, () => {
     assert.deepEqual(ends(await blocked.wait(WAIT)), ["timedOut"]);
     await Promise.all([exits(isolated), exits(pidOf(child, "subprocess"))]);
     assert.notEqual(await result("own.isolated", "pid"), isolated);
+  });
+
+  for (const limit of ["timeout", "heartbeatTimeout"]) {
+    test(`an isolated job is handed back if its process loads for longer than its ${limit}`, async (t) => {
+      const { child, finishLoading } = await workWithSlowLoading(t, limit);
+      const job = await enqueue(`${limit}.isolated`, "pid", null, { [limit]: "6s", maxAttempts: 1, maxCrashes: 1 });
+      assert.equal(await until("the first attempt ends", async () => ends(await job.get())[0]), "handedBack");
+      await child.printed("loading in");
+      finishLoading();
+      assert.equal(await job.result(WAIT), pidOf(child, "loading in"));
+    });
+  }
+
+  test("a suspect runs in the process that was still loading when its previous lease ended", async (t) => {
+    const { child, finishLoading } = await workWithSlowLoading(t, "suspect", "suspect.isolated");
+    const job = await enqueue("suspect.isolated", "kill", null, { timeout: "4s", maxCrashes: 2 });
+    await child.printed("loading in");
+    const losses = child.output.split("lost its lease").length - 1;
+    await child.printed("lost its lease", losses + 1);
+    finishLoading();
+    const { state, crashes } = await job.wait(WAIT);
+    assert.deepEqual([state, crashes], ["dead", 2]);
+    assert.match(child.output, new RegExp(`started kill in ${pidOf(child, "loading in")}\\n`));
+    assert.match(child.output, /lost its lease before its handler started/);
   });
 
   test("a process is replaced after a number of jobs", async (t) => {

@@ -29,7 +29,7 @@ export class Child extends HandlerProcess {
   readonly exited: Promise<Exit>;
   /** `retired`: it receives no more jobs. `exiting`: its attempts have been dealt with. */
   state: "active" | "retired" | "exiting" = "active";
-  /** When the process was started or last had an attempt. */
+  /** When the process was started, finished loading or last had an attempt. */
   usedAt = now();
   /** Set if the process announced its exit. `quit`: the application called `process.exit` while no handler was running. */
   announced: "crash" | "quit" | undefined;

@@ -15,6 +15,8 @@ const SUSPECT_PROCESSES_MAX = 8;
 const LOAD_TIME = 300 * SECOND;
 /** An isolated process exits after it has been unused for this long. */
 const IDLE_TIME = 60 * SECOND;
+/** How long a loaded process waits for its first job. The cluster delays a job that was handed back by up to 64 seconds. */
+const FIRST_JOB_TIME = 120 * SECOND;
 
 export interface ProcessLimits {
   jobs: number;
@@ -53,17 +55,13 @@ export class Supervisor implements Processes {
   }
 
   assign(job: LeasedJob): Child | undefined {
-    // A suspect's process is always new, because an earlier job may have left a timer behind that throws.
     if (job.isolation && this.canIsolate) {
       const suspects = [...this.#children].filter((child) => child.role === "suspect");
-      return suspects.length < SUSPECT_PROCESSES_MAX ? this.#spawn("suspect") : undefined;
-    }
-    if (this.#isIsolated(job)) {
-      const idle = [...this.#children].find(
-        (child) => child.role === "isolated" && child.attempts.size === 0 && !child.blocked && this.#takesJobs(child),
+      return (
+        this.#findIdle("suspect") ?? (suspects.length < SUSPECT_PROCESSES_MAX ? this.#spawn("suspect") : undefined)
       );
-      return idle ?? this.#spawn("isolated");
     }
+    if (this.#isIsolated(job)) return this.#findIdle("isolated") ?? this.#spawn("isolated");
     return this.shared?.ready && this.#takesJobs(this.shared) ? this.shared : undefined;
   }
 
@@ -106,14 +104,23 @@ export class Supervisor implements Processes {
     return (own ?? routes.find((route) => route.kind === "*"))?.isolate ?? false;
   }
 
+  /** Prefers a process that has loaded. Another one may still be loading for a job whose lease has ended. */
+  #findIdle(role: Role): Child | undefined {
+    const idle = [...this.#children].filter(
+      (child) => child.role === role && child.attempts.size === 0 && !child.blocked && this.#takesJobs(child),
+    );
+    return idle.find((child) => child.ready) ?? idle[0];
+  }
+
   #takesJobs(child: Child): boolean {
+    // A suspect needs a process that has run no job, because a job may leave a timer behind that throws.
+    if (child.role === "suspect" && child.jobs > 0 && child.state === "active") child.state = "retired";
     if (child.jobs >= this.limits.jobs) this.#retire(child, "info", `it has received ${child.jobs} jobs`);
     return child.state === "active";
   }
 
   #spawn(role: Role): Child {
     const child: Child = new Child(role, (message) => this.#receive(child, message));
-    if (role === "suspect") child.state = "retired";
     this.#children.add(child);
     void child.exited.then((exit) => this.#exited(child, exit));
     return child;
@@ -122,6 +129,7 @@ export class Supervisor implements Processes {
   #receive(child: Child, message: FromHandlers): void {
     if (message.type === "ready" && child.state !== "exiting") {
       child.ready = true;
+      child.usedAt = now();
       const { config } = message;
       this.#worker ??= { config, runtime: new Runtime(config, this) };
       this.#hasIsolatedRoutes = this.#worker.config.routes.some((route) => route.isolate);
@@ -159,7 +167,8 @@ export class Supervisor implements Processes {
       return;
     }
     if (stuck.size > 0) this.#retire(child, "warn", child.describeStuck());
-    if (role === "isolated" && attempts.size === 0 && unused > IDLE_TIME) child.state = "retired";
+    const idleMax = child.jobs === 0 ? FIRST_JOB_TIME : IDLE_TIME;
+    if (role !== "shared" && child.ready && unused > idleMax) child.state = "retired";
     if (this.#takesJobs(child) || attempts.size > stuck.size) return;
     if (stuck.size > 0) child.kill();
     else child.dismiss(runtime.pool.stats);

@@ -12,6 +12,8 @@ export interface Lease {
   /** The attempt's time limit in milliseconds, and its end on the monotonic clock. */
   timeout: number;
   deadline: number;
+  /** When the job is handed back if it has not been sent to a process, on the monotonic clock. */
+  readonly startBy: number;
   /** The state of a suspect's ConfirmStart call. */
   confirmation?: "pending" | "done";
   /** Set when the job is sent to its process. From then on, its handler may have started. */

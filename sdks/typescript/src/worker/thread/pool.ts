@@ -204,7 +204,9 @@ export class Pool {
     // A job has one lease at a time, so the new one proves that the earlier one is over.
     if (earlier) this.lose(earlier);
     detachBytes(job);
-    const lease: Lease = { job, session, slots, ...timeLimit(job.timeLeft) };
+    const { timeout, deadline } = timeLimit(job.timeLeft);
+    const startBy = now() + Math.min(timeout, job.heartbeatTimeout ? durationMs(job.heartbeatTimeout) : Infinity) / 2;
+    const lease: Lease = { job, session, slots, timeout, deadline, startBy };
     this.#leases.set(job.fence, lease);
     this.#newest.set(job.id, lease);
     this.scheduler.add(lease);
@@ -223,10 +225,12 @@ export class Pool {
   lose(lease: Lease): void {
     if (lease.report) return;
     const { id, kind } = lease.job;
-    if (!this.scheduler.withdraw(lease)) this.scheduler.signal(lease, "leaseLost");
+    const unstarted = this.scheduler.withdraw(lease);
+    if (!unstarted) this.scheduler.signal(lease, "leaseLost");
     this.#forget(lease);
     this.stats.leasesLost++;
-    this.#warn(`Job ${id} (${kind}) lost its lease; its handler is being stopped`);
+    const detail = unstarted ? " before its handler started" : "; its handler is being stopped";
+    this.#warn(`Job ${id} (${kind}) lost its lease${detail}`);
   }
 
   #report(lease: Lease, outcome: Outcome): void {

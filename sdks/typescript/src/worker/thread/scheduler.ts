@@ -86,14 +86,13 @@ export class Scheduler {
     this.owner.report(placement.lease, outcome);
   }
 
-  /** Hands back waiting jobs before their timeouts run out here. */
+  /** Hands back the jobs that wait for a slot or for their process to load, before their timeouts run out here. */
   tick(): void {
     const time = now();
-    for (const lease of this.#waiting) {
-      // An unconfirmed suspect is not charged for a timeout. A job whose own handler is stuck is charged, so that it ends.
-      if (lease.deadline - time < lease.timeout / 2 && !lease.job.suspect && !this.#isStuck(lease.job.id))
-        this.#handBack(lease);
-    }
+    // An unconfirmed suspect is not charged for a timeout. A job whose own handler is stuck is charged, so that it ends.
+    const isOverdue = ({ startBy, job }: Lease): boolean => time > startBy && !job.suspect && !this.#isStuck(job.id);
+    for (const lease of this.#waiting) if (isOverdue(lease)) this.#handBack(lease);
+    for (const { lease } of this.#starting) if (isOverdue(lease)) this.#handBack(lease);
   }
 
   /** Starts as many jobs as possible. */
