@@ -11,7 +11,7 @@ import type { Worker } from "./worker/worker.js";
 
 const USAGE = `Usage: muster-jobs work MODULE [OPTION]...
 
-Runs the worker that MODULE exports by default, until SIGTERM or SIGINT.
+Runs the worker that MODULE exports by default, until SIGTERM, SIGINT or SIGHUP.
 The export is a worker from muster.worker(), or a function that returns one.
 Handlers run in a child process, which is replaced if it crashes or stays blocked.
 
@@ -111,15 +111,27 @@ async function load(path: string): Promise<Worker> {
   return worker;
 }
 
+/** Listens for SIGHUP, unless the application does, for example to reload its configuration. */
+function onUnhandledHangup(listener: () => void): void {
+  if (process.listenerCount("SIGHUP") === 0) process.on("SIGHUP", listener);
+}
+
 /** Returns the exit status. */
 async function work({ path, options, limits, reload, inProcess }: Command): Promise<number> {
+  // The terminal may have been closed. Failing to log must not interrupt the jobs.
+  process.stderr.on("error", () => {});
   if (process.env[CHILD_VARIABLE]) {
     delete process.env[CHILD_VARIABLE];
     // A process manager may signal every process of the service. The supervisor decides when this one exits.
     for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, () => {});
-    await (await load(path)).run(Object.assign(options, { [SUPERVISED]: true }));
+    const done = (await load(path)).run(Object.assign(options, { [SUPERVISED]: true }));
+    // This listener is added after `run` has checked whether the application has its own.
+    onUnhandledHangup(() => {});
+    await done;
   } else if (inProcess) {
-    await (await load(path)).run(options);
+    const worker = await load(path);
+    onUnhandledHangup(() => void worker.stop());
+    await worker.run(options);
   } else {
     // Handler processes start faster without the supervisor's modules.
     const { supervise } = await import("./worker/supervisor/command.js");

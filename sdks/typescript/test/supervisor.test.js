@@ -83,6 +83,34 @@ describe("supervisor", { concurrency: 4 }, () => {
     assert.deepEqual([ends(await running.wait(WAIT)), await child.exited], [["succeeded"], 0]);
   });
 
+  for (const args of [[], ["--in-process"]]) {
+    test(`SIGHUP starts a drain, even if the output is closed: ${["work", ...args].join(" ")}`, async (t) => {
+      const kind = `hangup${args.length}`;
+      const address = `127.0.0.1:${await freePort()}`;
+      const child = work(t, kind, {}, "--health-address", address, ...args);
+      const gate = join(cluster.directory, kind);
+      const running = await enqueue(kind, "hold", gate);
+      await child.printed("started hold");
+      child.stderr.destroy();
+      child.kill("SIGHUP");
+      await until("the worker is shutting down", async () =>
+        (await (await fetch(`http://${address}/ready`)).text()).includes("shutting down"),
+      );
+      // A closed terminal can cause two of these signals.
+      child.kill("SIGHUP");
+      writeFileSync(gate, "");
+      assert.deepEqual([ends(await running.wait(WAIT)), await child.exited], [["succeeded"], 0]);
+    });
+  }
+
+  test("SIGHUP is left to an application that listens for it", async (t) => {
+    const child = work(t, "listener", { HANGUP: "1" });
+    const pid = await result("listener", "pid");
+    child.kill("SIGHUP");
+    await child.printed("received SIGHUP");
+    assert.equal(await result("listener", "pid"), pid);
+  });
+
   test("a worker that npx started shuts down when npx receives SIGTERM", async (t) => {
     const env = { MUSTER_ADDRESS: cluster.address, KIND: "npx", npm_config_update_notifier: "false" };
     const child = start("npx", ["--offline", "--call", "node ../dist/cli.js work faulty.js"], env, { cwd: path(".") });

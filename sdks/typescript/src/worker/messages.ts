@@ -43,6 +43,8 @@ export interface ThreadConfig {
   detectsBlocking: boolean;
   /** Whether a supervisor in another process holds the session. */
   supervised: boolean;
+  /** Whether the application listens for SIGHUP, which then does not shut the worker down. */
+  handlesHangup: boolean;
 }
 
 /** The `workerData` of a helper thread. `memory` belongs to a `Gate`. */

@@ -9,27 +9,28 @@ const PARENT_CHECK_INTERVAL = 500;
 /** Runs a supervisor until it shuts down, and returns the exit status. A change in the `watched` directories restarts it. */
 export async function supervise(limits: ProcessLimits, watched: string[] | undefined): Promise<number> {
   let supervisor: Supervisor | undefined;
-  let stopRequests = 0;
+  let stopping = false;
+  let signals = 0;
   let changed = false;
   let wake: (() => void) | undefined;
-  const stop = (): void => {
-    supervisor?.shutdown(stopRequests > 0);
-    stopRequests++;
+  const stop = (immediate = false): void => {
+    supervisor?.shutdown(immediate);
+    stopping = true;
     wake?.();
   };
   for (const signal of ["SIGTERM", "SIGINT"] as const) {
     process.on(signal, () => {
-      stop();
+      stop(++signals > 1);
       supervisor?.forward(signal);
     });
   }
-  for (const signal of ["SIGHUP", "SIGUSR2"] as const) {
-    process.on(signal, () => (supervisor ? supervisor.forward(signal) : stop()));
-  }
+  // SIGHUP never skips the drain, because a closed terminal can send it twice, and systemd can send it with SIGTERM.
+  process.on("SIGHUP", () => (supervisor?.handlesHangup ? supervisor.forward("SIGHUP") : stop()));
+  process.on("SIGUSR2", () => (supervisor ? supervisor.forward("SIGUSR2") : stop()));
   // npx passes SIGTERM to a shell, which exits without passing it on.
   if (process.env.npm_command === "exec") {
     const parent = process.ppid;
-    setInterval(() => process.ppid !== parent && stopRequests === 0 && stop(), PARENT_CHECK_INTERVAL);
+    setInterval(() => process.ppid !== parent && !stopping && stop(), PARENT_CHECK_INTERVAL);
   }
   if (process.pid === 1) {
     STDERR_LOGGER.warn("Node.js cannot reap orphaned subprocesses as PID 1; use an init, such as docker run --init");
@@ -47,11 +48,11 @@ export async function supervise(limits: ProcessLimits, watched: string[] | undef
     supervisor = new Supervisor(limits);
     const status = await supervisor.done;
     supervisor = undefined;
-    if (!watched || stopRequests > 0 || (status === 0 && !changed)) return status;
+    if (!watched || stopping || (status === 0 && !changed)) return status;
     if (!changed) {
       STDERR_LOGGER.warn("The worker has stopped; waiting for a source file to change");
       await new Promise<void>((resolve) => (wake = resolve));
-      if (stopRequests > 0) return status;
+      if (stopping) return status;
     }
   }
 }

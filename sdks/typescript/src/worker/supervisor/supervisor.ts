@@ -43,6 +43,10 @@ export class Supervisor implements Processes {
     this.shared = this.#spawn("shared");
   }
 
+  get handlesHangup(): boolean {
+    return this.#worker?.config.handlesHangup ?? false;
+  }
+
   shutdown(immediate: boolean): void {
     if (this.#worker) this.#worker.runtime.shutdown(immediate);
     else this.shared?.kill();
