@@ -49,7 +49,7 @@ export interface WorkerOptions<State = undefined> {
 export interface HandleOptions {
   /** The lowest and highest schema version that the handler accepts. Default: only the definition's version. */
   versions?: readonly [min: number, max: number];
-  /** Give each attempt a process to itself, which is killed if the attempt times out. It requires `muster-jobs work`. */
+  /** Run attempts one at a time in reusable processes, which are killed on a timeout. It requires `muster-jobs work`. */
   isolate?: boolean;
 }
 
