@@ -3,9 +3,10 @@
 import json
 import os
 import signal
+import subprocess
 from pathlib import Path
 
-from celery import Celery, Task
+from celery import Celery, Task, chord, signals
 from celery.exceptions import Reject
 from harness import eventually
 from kombu import Exchange, Queue
@@ -139,6 +140,13 @@ def stop_processes(self, pids):
     return "finished"
 
 
+@app.task(bind=True)
+def administer(self, binary, address, arguments):
+    """Runs a command of the CLI during its first run."""
+    if not self.request.delivery_info["redelivered"]:
+        subprocess.run([binary, *arguments], env={**os.environ, "MUSTER_ADDRESS": address}, check=True)
+
+
 @app.task
 def kill(victim, path):
     append(path, victim)
@@ -158,3 +166,30 @@ def hold(directory, name):
 
 hourly = app.task(hold, name="hourly", rate_limit="1/h")
 frequent = app.task(hold, name="frequent", rate_limit="4/s")
+
+
+@app.task(bind=True)
+def head(self, directory, action, crash=False):
+    """The first run waits for the file `release`. With `crash`, it kills its process before its job is reported."""
+    path = str(Path(directory, "steps"))
+    first = not (self.request.delivery_info["redelivered"] or self.request.retries)
+    append(Path(directory, "runs"), action)
+    if first:
+        eventually(Path(directory, "release").exists)
+    if action == "progress":
+        self.update_state(state="PROGRESS")
+    if action == "raise" and first:
+        raise Declined("card declined")
+    if (action == "retry" and not self.request.retries) or (action == "retry once" and first):
+        raise self.retry(countdown=0)
+    if action == "replace":
+        return self.replace(note.si(path=path, line="replacement"))
+    if action == "replace with chord":
+        return self.replace(chord([note.si(path=path, line="new header")], note.si(path=path, line="new body")))
+    return action
+
+
+@signals.task_postrun.connect
+def crash_before_report(task, kwargs, **_):
+    if kwargs.get("crash") and not (task.request.delivery_info["redelivered"] or task.request.retries):
+        os.kill(os.getpid(), signal.SIGKILL)

@@ -29,9 +29,10 @@ from .._info import JobInfo
 from .._ops import run
 from .._proto import jobs_pb2, workers_pb2
 from . import _records
+from ._attempts import attempt_of, has_lost_lease
 from ._config import Config
 from ._errors import explain
-from ._message import ATTEMPT, VERSION
+from ._message import VERSION
 from ._outages import log, outlast_outage
 from ._records import RECORD
 from ._results import error_of, state_of
@@ -75,9 +76,16 @@ class Backend(BaseBackend):
     ) -> None:
         # Unlike `update_state(state=SUCCESS)`, this call means that the task has returned.
         if store_result and not getattr(request, "ignore_result", False):
-            attempt = (getattr(request, "properties", None) or {}).get(ATTEMPT)
+            attempt = attempt_of(request)
             own = attempt if attempt and request.id == task_id else None
             self.store_result(task_id, result, state, request=request, attempt=own)
+
+    def mark_as_failure(self, task_id: str, *arguments: Any, **options: Any) -> None:
+        # Celery would also fail the rest of the chain and call the error callbacks.
+        if has_lost_lease(self._connection):
+            log.warning("The running task lost its lease, so the failure of task %s is discarded", task_id)
+        else:
+            super().mark_as_failure(task_id, *arguments, **options)
 
     def wait_for(
         self,
@@ -118,7 +126,11 @@ class Backend(BaseBackend):
         meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
         data = ensure_bytes(self.encode({**meta, "task_id": str(task_id)}))
         try:
-            if not (attempt and self._succeed(attempt, data)):
+            if attempt and self._succeed(attempt, data):
+                return
+            if has_lost_lease(self._connection):
+                log.warning("The running task lost its lease, so the state %s of task %s is discarded", state, task_id)
+            else:
                 self._write(task_id, state, data)
         except MusterError as error:
             raise BackendStoreError(explain(error), state=state, task_id=task_id) from error

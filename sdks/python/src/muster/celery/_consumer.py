@@ -37,12 +37,15 @@ class Consumer:
         self._reader, self._writer = open(reader, "rb", 0), open(writer, "wb", 0)  # noqa: SIM115
         worker.hub.add_reader(self._reader, self._run_posted)
         qos = channel.qos
+        separate_processes = isinstance(worker.pool, prefork.TaskPool)
+        if not separate_processes:
+            _outcomes.report_late_rejections(worker.pool)
         self.fetcher = Fetcher(
             config,
             queues,
             prefetch=lambda: qos.prefetch_count,
             deliver=lambda item: self._post(lambda: self._receive(item)),
-            separate_processes=isinstance(worker.pool, prefork.TaskPool),
+            separate_processes=separate_processes,
         )
         self._admission = Admission(self.fetcher, worker, self._post, self._deliver)
         pollers: list[Poller] = [Reconciler(config, queues, self.fetcher)]

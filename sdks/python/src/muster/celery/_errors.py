@@ -23,6 +23,10 @@ class TransientError(OperationalError):
     """A call failed, and a later call can succeed."""
 
 
+class LeaseLost(MusterError):
+    """The reason of the `Reject` that stops a task whose attempt the cluster has ended."""
+
+
 def is_transient(error: ClusterError) -> bool:
     return error.code in _TRANSIENT
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import time
 from typing import Any
 
 from celery.app.task import Context
@@ -28,7 +29,7 @@ ATTEMPT = "muster_attempt"
 _ATTEMPTS = 3
 
 
-def to_job(message: dict[str, Any], id: str, queue: str, priority: Priority | None) -> NewJob[Any]:
+def to_job(message: dict[str, Any], id: str, key: str | None, queue: str, priority: Priority | None) -> NewJob[Any]:
     headers, body = message["headers"], message["body"]
     # A text body stays readable in the dashboard.
     encoding = "utf-8" if isinstance(body, str) else "base64"
@@ -42,6 +43,7 @@ def to_job(message: dict[str, Any], id: str, queue: str, priority: Priority | No
         json.dumps(envelope).encode(),
         content_type=_json.CONTENT_TYPE,
         id=id,
+        key=key,
         version=VERSION,
         queue=queue,
         priority=priority,
@@ -67,9 +69,15 @@ def decode(payload: jobs_pb2.Payload, codec: Codec, redelivered: bool = False, *
 
 def from_job(job: pb.LeasedJob, codec: Codec) -> dict[str, Any]:
     attempt = {"id": job.id, "fence": job.fence, "tenant": job.tenant, "kind": job.kind}
+    attempt.update(lost=False, checked_at=time.monotonic())
     # A requeued attempt does not count, so it leaves a checkpoint instead.
     redelivered = job.attempt > 1 or bool(job.checkpoint)
     return decode(job.payload, codec, redelivered, delivery_tag=job.fence, **{ATTEMPT: attempt})
+
+
+def context_of_unsent(channel: Any, message: dict[str, Any]) -> Any:
+    unsent = channel.message_to_python({**message, "properties": {**message["properties"], "delivery_tag": 0}})
+    return context_of(unsent, [unsent.content_type])
 
 
 def context_of(message: Any, accept: list[str]) -> Any:

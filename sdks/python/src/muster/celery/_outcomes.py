@@ -8,6 +8,7 @@ acknowledging or rejecting their messages.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
@@ -18,7 +19,7 @@ from celery.worker import state
 from kombu.transport import virtual
 
 from .._connection import Connection
-from ._errors import TransientError
+from ._errors import LeaseLost, TransientError
 from ._leases import Lease
 from ._outages import handling_task, is_unavailable, log
 
@@ -63,6 +64,22 @@ def settle_rejected(message: Message, requeue: bool) -> None:
         message.lease.hand_back()
     else:
         message.lease.fail("Reject", "the task's strategy rejected the message")
+
+
+def report_late_rejections(pool: Any) -> None:
+    """Makes the threads and solo pools report a `Reject` that is raised after the task's function, as prefork does."""
+    apply = pool.on_apply
+
+    def on_apply(target: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
+        def trace(*arguments: Any, **options: Any) -> Any:
+            try:
+                return target(*arguments, **options)
+            except Reject:
+                return True, ExceptionInfo(internal=True), 0.0
+
+        return apply(trace, *arguments, **options)
+
+    pool.on_apply = on_apply
 
 
 class _Tracker:
@@ -141,7 +158,8 @@ class _Tracker:
         lease, name = self._lease, self._request.humaninfo()
         process_lost = isinstance(error, PROCESS_ERRORS) and not raised_by_task
         time_limit = isinstance(error, TimeLimitExceeded) and not raised_by_task
-        if process_lost and state.should_terminate is not None:
+        reason = error.reason if isinstance(error, Reject) and not error.requeue else None
+        if isinstance(reason, LeaseLost) or (process_lost and state.should_terminate is not None):
             lease.hand_back()
         elif process_lost and lease.job.attempt < lease.job.max_attempts:
             log.error("Task %s lost its process and will run again: %s", name, error)
@@ -150,10 +168,10 @@ class _Tracker:
             log.warning("Task %s reached its time limit while the cluster was unavailable, and will run again", name)
             self._timed_out_in_outage = True
             lease.hand_back()
-        elif isinstance(error, Reject) and isinstance(error.reason, TransientError) and not error.requeue:
+        elif isinstance(reason, TransientError):
             # `retry()` raises this if it cannot send the retry, for example because the tenant's quota is full.
-            log.warning("Task %s cannot send its retry, and will run again: %s", name, error.reason)
-            lease.snooze("RetryNotSent", str(error.reason))
+            log.warning("Task %s cannot send its retry, and will run again: %s", name, reason)
+            lease.snooze("RetryNotSent", str(reason))
         else:
             return False
         return True

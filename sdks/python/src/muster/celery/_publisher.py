@@ -7,13 +7,14 @@ import warnings
 from typing import Any
 
 from celery import current_app
-from celery.app import amqp
+from celery.exceptions import Reject
 
 from .. import _values as check
 from .._errors import ClusterError, InvalidArgument, OutcomeUnknown
-from . import _message
+from . import _continuations, _message
+from ._attempts import current_request, has_lost_lease
 from ._config import Config
-from ._errors import broker_errors
+from ._errors import LeaseLost, broker_errors
 from ._outages import log, outlast_outage
 from ._results import record_failure
 
@@ -28,35 +29,41 @@ _unconfirmed: collections.OrderedDict[int, list[str]] = collections.OrderedDict(
 def publish(channel: Any, config: Config, message: dict[str, Any], queues: list[str]) -> None:
     try:
         with broker_errors():
-            _enqueue(config, message, queues)
+            _enqueue(channel, config, message, queues)
     except InvalidArgument as error:
-        if error.field != "payload" or not _is_sending_callback():
+        if error.field != "payload" or not _continuations.is_sending_callback():
             raise
         # The previous task has done its work, so the failure belongs to the task that cannot be sent.
         log.error("Cannot send task %s[%s]: %s", message["headers"]["task"], message["headers"]["id"], error)
-        unsent = channel.message_to_python({**message, "properties": {**message["properties"], "delivery_tag": 0}})
-        record_failure(current_app, _message.context_of(unsent, [unsent.content_type]), error)
+        record_failure(current_app, _message.context_of_unsent(channel, message), error)
 
 
-def _is_sending_callback() -> bool:
-    """Whether Celery is sending the next step of a chain, a linked task or a chord's body."""
-    flag = getattr(amqp, "_callback_publish_retry", None)
-    return bool(flag and flag.get())
-
-
-def _enqueue(config: Config, message: dict[str, Any], queues: list[str]) -> None:
+def _enqueue(channel: Any, config: Config, message: dict[str, Any], queues: list[str]) -> None:
     headers, number = message["headers"], message["properties"]["priority"]
     priority = config.priorities.get(number)
     if number and priority is None:
         warnings.warn(f"Muster ignores priority {number}; add it to the transport option priorities", stacklevel=1)
-    key = hash((str(headers["id"]), headers["task"], headers.get("retries"), message["body"], *queues))
-    earlier = _unconfirmed.pop(key, None)
+    connection, request = config.client._connection, current_request()
+    callback = request is not None and _continuations.is_sending_callback()
+    successor = request is not None and not callback and _continuations.is_successor(request, headers)
+    if successor:
+        message["properties"][_continuations.ORIGIN] = _continuations.origin_of(request)
+    keys = _continuations.keys_of(channel, request, message, queues) if callback or successor else [None] * len(queues)
+    digest = hash((str(headers["id"]), headers["task"], headers.get("retries"), message["body"], *queues))
+    earlier = _unconfirmed.pop(digest, None)
     ids = earlier or [check.new_id() for _ in queues]
-    jobs = [_message.to_job(message, id, queue, priority) for id, queue in zip(ids, queues, strict=True)]
+    jobs = [_message.to_job(message, *each, priority) for each in zip(ids, keys, queues, strict=True)]
     uncertain = earlier is not None
 
     def send() -> None:
         nonlocal uncertain
+        # A callback is always sent, because Redis lets only one attempt send a chord's body. Its key merges duplicates.
+        if not callback and has_lost_lease(connection):
+            log.warning("Task %s lost its lease, so it does not send task %s", request.id, headers["task"])
+            if successor:
+                # An exception from the retry of `celery.chord_unlock` would fail the chord.
+                return
+            raise Reject(LeaseLost("the task lost its lease"))
         try:
             config.client.enqueue_many(jobs, atomic=True)
         except ClusterError as error:
@@ -64,16 +71,16 @@ def _enqueue(config: Config, message: dict[str, Any], queues: list[str]) -> None
             raise
 
     try:
-        outlast_outage(config.client._connection, send)
+        outlast_outage(connection, send)
     except ClusterError as error:
-        if earlier and error.reason == "JOB_CONFLICT":
-            # The earlier publish took effect. This message differs from it only in headers such as `eta`.
+        if (earlier or callback or successor) and error.reason == "JOB_CONFLICT":
+            # An earlier publish took effect. This message differs from it in details such as `eta` or a result.
             return
         if error.reason in _TOO_LARGE:
             raise InvalidArgument("payload", f"task {headers['task']} is too large: {error.message}") from None
         if not uncertain:
             raise
-        _unconfirmed[key] = ids
+        _unconfirmed[digest] = ids
         if len(_unconfirmed) > _UNCONFIRMED_MAX:
             _unconfirmed.popitem(last=False)
         raise OutcomeUnknown(f"task {headers['id']} may have been enqueued", error.code, error.reason) from None

@@ -1,0 +1,81 @@
+"""Identifies the messages that continue a task's workflow, so that a task that runs twice sends them only once.
+
+A *continuation* is a callback, the next step of a chain, the body of a chord, a retry, or a replacement that takes over
+the task's id. Its idempotency key combines its task id with the *origin* of the sending task, which is the id of that
+task's first job. The task id alone is not sufficient, because an application may send it twice on purpose.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import uuid
+from typing import Any
+
+from celery import signals
+from celery.app import amqp
+
+from . import _message
+from ._attempts import attempt_of
+
+CHORD_UNLOCK = "celery.chord_unlock"
+#: The message property that passes the origin on to a retry or a replacement.
+ORIGIN = "muster_origin"
+
+
+def is_sending_callback() -> bool:
+    """Whether Celery is sending the next step of a chain, a linked task or a chord's body."""
+    flag = getattr(amqp, "_callback_publish_retry", None)
+    return bool(flag and flag.get())
+
+
+def is_successor(request: Any, headers: dict[str, Any]) -> bool:
+    """Whether the message is the retry or the replacement of the request's task."""
+    return bool(headers["id"] == request.id and _generation(headers) > _generation(request))
+
+
+def _generation(fields: Any) -> tuple[int, int]:
+    return fields.get("replaced_task_nesting") or 0, fields.get("retries") or 0
+
+
+def origin_of(request: Any) -> str:
+    return str(request.properties.get(ORIGIN) or request.properties[_message.ATTEMPT]["id"])
+
+
+def keys_of(channel: Any, request: Any, message: dict[str, Any], queues: list[str]) -> list[str]:
+    """Returns the idempotency key of a continuation in each queue."""
+    sent = _message.context_of_unsent(channel, message)
+    task = sent.id
+    if sent.task == CHORD_UNLOCK and task != request.id:
+        # This task gets a random id, so the tasks of the chord's header identify it.
+        task = [member[0][0] for member in sent.kwargs["result"]]
+    # Each attempt gives a nested chord a new group id. Redis would never complete a header that mixes two of them.
+    steps = [{"chord": sent.chord, "group_id": sent.group}, *(step["options"] for step in sent.chain or ())]
+    groups = [step.get("group_id") for step in steps if step.get("chord")]
+    identity = origin_of(request), task, sent.task, _generation(sent), groups
+    return [f"celery.next:{hashlib.sha256(repr((identity, queue)).encode()).hexdigest()[:32]}" for queue in queues]
+
+
+def _with_ids(signature: dict[str, Any], seed: str) -> dict[str, Any]:
+    """Copies a callback, and derives the missing ids of its first tasks from `seed`. Chords keep their random ids."""
+    kind = signature.get("subtask_type")
+    if kind is None:
+        id = str(uuid.uuid5(uuid.NAMESPACE_OID, seed))
+        return {**signature, "options": {"task_id": id, **signature.get("options", {})}}
+    if kind not in ("chain", "group"):
+        return signature
+    tasks = list(signature["kwargs"]["tasks"])
+    for index, task in enumerate(tasks):
+        if kind == "group" or (index == 0 and task.get("subtask_type") is None):
+            tasks[index] = _with_ids(task, f"{seed}.{index}")
+    return {**signature, "kwargs": {**signature["kwargs"], "tasks": tasks}}
+
+
+def _on_prerun(task: Any, **_: Any) -> None:
+    # The steps of a chain have ids from the start, but Celery would give callbacks new ids in every attempt.
+    request = task.request
+    if attempt_of(request) and request.callbacks:
+        seed = f"{origin_of(request)}.{request.replaced_task_nesting}"
+        request.callbacks = [_with_ids(each, f"{seed}.{index}") for index, each in enumerate(request.callbacks)]
+
+
+signals.task_prerun.connect(_on_prerun)
