@@ -1,12 +1,13 @@
 """The steps that follow a task run once, even if that task runs twice or the cluster rejects them for a time."""
 
+import os
 import signal
 import uuid
 
 import pytest
-from celery import group
-from celery_site import PATIENT, Site, outcomes, runs
-from harness import eventually
+from celery import chord, group
+from celery_site import PATIENT, WAIT, Site, outcomes, runs
+from harness import TIMEOUT, eventually
 
 IMPATIENT = {"timeout": 1, "attempt_timeout": 1}
 # Celery itself tries this often to send a callback.
@@ -97,3 +98,75 @@ def test_chain_can_be_sent_twice_with_the_same_task_ids(site, tmp_path):
     with site.worker():
         wait_until_idle(site)
     assert sorted(runs(tmp_path / "steps")) == ["first", "first", "second", "second"]
+
+
+def test_tasks_wait_while_their_tenant_is_suspended(cluster, site, tmp_path):
+    results = [(head(site, action) | step(site, action)).delay() for action in ("return", "retry", "progress")]
+    with site.worker("--concurrency=3") as worker:
+        eventually(lambda: len(runs(tmp_path / "runs")) == 3)
+        cluster.cli("tenant", "suspend", site.options["tenant"])
+        (tmp_path / "release").touch()
+        # Each line of the log names its pool process.
+        for process in (1, 2, 3):
+            eventually(
+                lambda name=f"Worker-{process}]": any(
+                    name in line and "TENANT_SUSPENDED" in line for line in worker.log().splitlines()
+                )
+            )
+        cluster.cli("tenant", "resume", site.options["tenant"])
+        wait_until_idle(site)
+    assert [result.state for result in results] == ["SUCCESS"] * 3
+    assert sorted(runs(tmp_path / "runs")) == ["progress", "retry", "retry", "return"]
+
+
+def test_time_limit_during_a_suspension_is_not_a_failure(cluster, site, tmp_path):
+    # The task suspends its own tenant, so that the suspension precedes the time limit.
+    command = ["tenant", "suspend", site.options["tenant"]]
+    first = site.administer.si(os.environ["MUSTER_BIN"], cluster.address, command).set(time_limit=5)
+    result = (first | step(site, "second")).delay()
+    with site.worker("--concurrency=1") as worker:
+        eventually(lambda: "time limit" in worker.log() or site.handle(result.parent).get().finished)
+        cluster.cli("tenant", "resume", site.options["tenant"])
+        wait_until_idle(site)
+    assert runs(tmp_path / "steps") == ["second"]
+
+
+def test_task_waits_for_the_enqueue_rate(cluster, site, tmp_path):
+    tenant = site.options["tenant"]
+    (tmp_path / "release").touch()
+    result = (head(site) | step(site, "second")).delay()
+    cluster.cli("tenant", "set", tenant, "--enqueue-rate", "1/h", "--enqueue-burst", "1")
+    site.add.delay(1, 2)
+    with site.worker(**IMPATIENT) as worker:
+        eventually(lambda: worker.log().count("QUOTA_EXCEEDED") > CELERY_TRIES)
+        cluster.cli("tenant", "set", tenant, "--enqueue-rate", "none")
+        result.get(**WAIT)
+    assert runs(tmp_path / "runs") == ["return"]
+
+
+@pytest.mark.parametrize("pool", ["prefork", "threads"])
+def test_full_quota_neither_fails_tasks_nor_blocks_the_only_slot(cluster, site, tmp_path, pool):
+    (tmp_path / "release").touch()
+    chained = (head(site) | step(site, "second")).delay()
+    large, progress = site.text.delay(100_000), head(site, "progress").delay()
+    # This job keeps the quota full.
+    site.add.apply_async((1, 2), queue="unserved")
+    cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "1")
+    with site.worker("--concurrency=1", "--pool", pool, **IMPATIENT):
+        assert site.handle(progress).wait(TIMEOUT).state == "succeeded"
+        for handle in (site.handle(chained.parent), site.handle(large)):
+            errors = eventually(lambda handle=handle: [each.error for each in handle.get().history if each.error])
+            assert (errors[0].type, "QUOTA_EXCEEDED" in errors[0].message) == ("NotSent", True)
+        cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "none")
+        chained.get(**WAIT)
+        assert len(large.get(**WAIT)) == 100_000
+    assert runs(tmp_path / "steps") == ["second"]
+
+
+def test_chord_waits_for_a_full_quota(cluster, site):
+    result = chord([site.add.s(1, 2)], site.total.s())()
+    cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "1")
+    with site.worker(**IMPATIENT) as worker:
+        eventually(lambda: worker.log().count("QUOTA_EXCEEDED") > CELERY_TRIES)
+        cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "none")
+        assert result.get(**WAIT) == 3

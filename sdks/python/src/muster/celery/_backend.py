@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 from celery import states
 from celery.backends.base import BaseBackend
-from celery.exceptions import BackendStoreError
+from celery.exceptions import BackendStoreError, Reject
 from celery.result import result_from_tuple
 from google.protobuf.message import Message
 from kombu.utils.encoding import ensure_bytes
@@ -29,11 +29,11 @@ from .._info import JobInfo
 from .._ops import run
 from .._proto import jobs_pb2, workers_pb2
 from . import _records
-from ._attempts import attempt_of, has_lost_lease
+from ._attempts import attempt_of, current_request, has_lost_lease
 from ._config import Config
-from ._errors import explain
+from ._errors import TransientError, explain
 from ._message import VERSION
-from ._outages import log, outlast_outage
+from ._outages import is_backlog_full, log, outlast_outage
 from ._records import RECORD
 from ._results import error_of, state_of
 
@@ -133,7 +133,12 @@ class Backend(BaseBackend):
             else:
                 self._write(task_id, state, data)
         except MusterError as error:
-            raise BackendStoreError(explain(error), state=state, task_id=task_id) from error
+            if not (is_backlog_full(error) and current_request()):
+                raise BackendStoreError(explain(error), state=state, task_id=task_id) from error
+            if state == states.SUCCESS:
+                raise Reject(TransientError(explain(error))) from error
+            # The task can finish without this record, which reduces the backlog. A dead job still shows a failure.
+            log.warning("The state %s of task %s is not stored: %s", state, task_id, explain(error))
 
     def _succeed(self, attempt: dict[str, Any], data: bytes) -> bool:
         """Finishes the job with this result. Returns false if the result is too large for that."""

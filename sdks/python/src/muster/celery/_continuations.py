@@ -33,6 +33,11 @@ def is_successor(request: Any, headers: dict[str, Any]) -> bool:
     return bool(headers["id"] == request.id and _generation(headers) > _generation(request))
 
 
+def is_chord_control(request: Any, callback: bool) -> bool:
+    """Whether Celery may be completing a chord, in which case any error from the transport would fail that chord."""
+    return bool(request.task == CHORD_UNLOCK or (callback and request.chord))
+
+
 def _generation(fields: Any) -> tuple[int, int]:
     return fields.get("replaced_task_nesting") or 0, fields.get("retries") or 0
 

@@ -1,7 +1,7 @@
-"""Makes workers wait for an unavailable cluster.
+"""Makes workers wait for an unavailable or overloaded cluster, a suspended tenant and a tenant's enqueue rate.
 
 Celery records any error of the broker or the result backend as the task's failure. A call that a worker makes on
-behalf of a task is therefore repeated until the cluster responds. Other callers get an error after `timeout`.
+behalf of a task is therefore repeated until the cluster accepts it. Other callers get an error after `timeout`.
 """
 
 from __future__ import annotations
@@ -18,24 +18,31 @@ from celery.exceptions import SoftTimeLimitExceeded
 from celery.worker import state
 
 from .._connection import Connection
-from .._errors import ClusterError
-from .._ops import run
-from .._proto import jobs_pb2 as pb
+from .._errors import ClusterError, MusterError
 from ._errors import explain, is_transient
 
 T = TypeVar("T")
 
 log = logging.getLogger("muster")
 
-# Only finished tasks relieve these conditions, so workers that waited for them would deadlock.
-_BACKLOG_FULL = ("QUOTA_EXCEEDED", "MEMORY_FULL")
+_LIMITS = ("QUOTA_EXCEEDED", "MEMORY_FULL")
 _PAUSE_SECONDS = 0.5
 
 _handling = contextvars.ContextVar("handling", default=False)
 
 
-def _is_outage(error: ClusterError) -> bool:
-    return is_transient(error) and error.reason not in _BACKLOG_FULL
+def is_outage(error: ClusterError) -> bool:
+    """Whether the error is temporary, and ends even if no task finishes."""
+    if error.reason in _LIMITS:
+        return error.facts.get("quota") == "enqueue_rate" and error.retry_after is not None
+    return is_transient(error) or error.reason == "TENANT_SUSPENDED"
+
+
+def is_backlog_full(error: MusterError) -> bool:
+    """Whether the error ends only when jobs finish. Workers that wait for that in every slot are deadlocked."""
+    if not isinstance(error, ClusterError):
+        return False
+    return error.reason in _LIMITS and error.retry_after is not None and not is_outage(error)
 
 
 @contextlib.contextmanager
@@ -54,33 +61,28 @@ def _must_wait() -> bool:
     return in_worker and state.should_terminate is None
 
 
-def outlast_outage(connection: Connection, call: Callable[[], T]) -> T:
+def outlast_outage(connection: Connection, call: Callable[[], T], wait_for_backlog: bool = False) -> T:
     """Makes an idempotent call. A worker repeats it until the outage ends or a cold shutdown starts."""
     started_at = time.monotonic()
     soft_limit: SoftTimeLimitExceeded | None = None
+    waited = False
     while True:
         try:
             try:
                 result = call()
                 break
             except ClusterError as error:
-                if not (_is_outage(error) and _must_wait()):
+                if is_outage(error) and _must_wait():
+                    log.warning("The cluster did not accept a request; retrying: %s", explain(error))
+                elif wait_for_backlog and is_backlog_full(error) and _must_wait():
+                    log.error("This slot is blocked until other jobs finish or you raise the limit: %s", explain(error))
+                else:
                     raise
-                log.warning("The cluster is unavailable; retrying: %s", explain(error))
+                waited = True
                 time.sleep(_PAUSE_SECONDS)
         except SoftTimeLimitExceeded as error:
             soft_limit = error
     # The soft time limit applies only if the cluster was responsive.
-    if soft_limit and time.monotonic() - started_at < connection.config.attempt_timeout:
+    if soft_limit and not waited and time.monotonic() - started_at < connection.config.attempt_timeout:
         raise soft_limit
     return result
-
-
-def is_unavailable(connection: Connection, job_id: str) -> bool:
-    """Probes the cluster with a read that needs a quorum."""
-    deadline = time.monotonic() + connection.config.attempt_timeout
-    try:
-        run(connection.call_until(deadline, pb.GetJobRequest(id=job_id), pb.GetJobResponse))
-    except ClusterError as error:
-        return _is_outage(error)
-    return False

@@ -21,7 +21,8 @@ from kombu.transport import virtual
 from .._connection import Connection
 from ._errors import LeaseLost, TransientError
 from ._leases import Lease
-from ._outages import handling_task, is_unavailable, log
+from ._outages import handling_task, log
+from ._records import is_unavailable
 
 #: The errors with which the pool reports that a task lost its process.
 PROCESS_ERRORS = (WorkerLostError, Terminated, SystemExit, KeyboardInterrupt)
@@ -158,20 +159,22 @@ class _Tracker:
         lease, name = self._lease, self._request.humaninfo()
         process_lost = isinstance(error, PROCESS_ERRORS) and not raised_by_task
         time_limit = isinstance(error, TimeLimitExceeded) and not raised_by_task
-        reason = error.reason if isinstance(error, Reject) and not error.requeue else None
+        reason: object = error if isinstance(error, Reject) else None
+        # `retry()` wraps the transport's `Reject` in another one.
+        while isinstance(reason, Reject) and not reason.requeue:
+            reason = reason.reason
         if isinstance(reason, LeaseLost) or (process_lost and state.should_terminate is not None):
             lease.hand_back()
         elif process_lost and lease.job.attempt < lease.job.max_attempts:
             log.error("Task %s lost its process and will run again: %s", name, error)
             lease.fail(type(error).__name__, str(error), retry=True, crashed=True)
-        elif time_limit and is_unavailable(self._request.message.connection, lease.job.id):
+        elif time_limit and is_unavailable(self._request.message.connection):
             log.warning("Task %s reached its time limit while the cluster was unavailable, and will run again", name)
             self._timed_out_in_outage = True
             lease.hand_back()
         elif isinstance(reason, TransientError):
-            # `retry()` raises this if it cannot send the retry, for example because the tenant's quota is full.
-            log.warning("Task %s cannot send its retry, and will run again: %s", name, reason)
-            lease.snooze("RetryNotSent", str(reason))
+            log.warning("Task %s cannot send its retry, next step or result, and will run again: %s", name, reason)
+            lease.snooze("NotSent", str(reason))
         else:
             return False
         return True

@@ -14,8 +14,8 @@ from .._errors import ClusterError, InvalidArgument, OutcomeUnknown
 from . import _continuations, _message
 from ._attempts import current_request, has_lost_lease
 from ._config import Config
-from ._errors import LeaseLost, broker_errors
-from ._outages import log, outlast_outage
+from ._errors import LeaseLost, TransientError, broker_errors, explain
+from ._outages import is_backlog_full, log, outlast_outage
 from ._results import record_failure
 
 _TOO_LARGE = ("PAYLOAD_TOO_LARGE", "REQUEST_TOO_LARGE")
@@ -71,13 +71,16 @@ def _enqueue(channel: Any, config: Config, message: dict[str, Any], queues: list
             raise
 
     try:
-        outlast_outage(connection, send)
+        outlast_outage(connection, send, request is not None and _continuations.is_chord_control(request, callback))
     except ClusterError as error:
         if (earlier or callback or successor) and error.reason == "JOB_CONFLICT":
             # An earlier publish took effect. This message differs from it in details such as `eta` or a result.
             return
         if error.reason in _TOO_LARGE:
             raise InvalidArgument("payload", f"task {headers['task']} is too large: {error.message}") from None
+        if (callback or successor) and is_backlog_full(error):
+            # The task frees its slot, so that other tasks can reduce the backlog, and runs again later.
+            raise Reject(TransientError(explain(error))) from error
         if not uncertain:
             raise
         _unconfirmed[digest] = ids

@@ -13,11 +13,11 @@ from typing import Any
 from .. import _values as check
 from .._connection import Connection
 from .._errors import ClusterError
-from .._ops import arun
+from .._ops import arun, run
 from .._options import NewJob, WaitFor
 from .._proto import jobs_pb2 as pb
 from ._config import Config
-from ._outages import outlast_outage
+from ._outages import is_outage, outlast_outage
 
 #: The kind and the queue of records.
 RECORD = "celery.state"
@@ -44,6 +44,18 @@ def write(config: Config, record: NewJob[Any]) -> None:
     handle = outlast_outage(connection, lambda: config.client.enqueue(record))
     with contextlib.suppress(ClusterError):
         outlast_outage(connection, handle.cancel)
+
+
+def is_unavailable(connection: Connection) -> bool:
+    """Whether tasks have to wait for the cluster. The probe is a record, because a suspended tenant can still read."""
+    deadline = time.monotonic() + connection.config.attempt_timeout
+    spec = connection.prepare(new_record("probe"))
+    try:
+        run(connection.call_until(deadline, pb.EnqueueRequest(job=spec), pb.EnqueueResponse))
+        run(connection.call_until(deadline, pb.CancelJobRequest(id=spec.id), pb.CancelJobResponse))
+    except ClusterError as error:
+        return is_outage(error)
+    return False
 
 
 async def awrite(config: Config, record: NewJob[Any]) -> None:
