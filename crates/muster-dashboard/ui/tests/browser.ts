@@ -81,7 +81,7 @@ const redrive = async (page: Page) => {
   await page.getByText('no such person').waitFor({ state: 'detached' });
   await page.goto(`${cluster.url}/job?id=${id}`);
   await page.locator('.story').getByText('Attempt 1 on app').waitFor();
-  await page.locator('.story').getByRole('link').click();
+  await page.locator('.story').locator('a.id').click();
   await page.locator('h1').getByText('succeeded').waitFor();
   await page.getByText('"greeted"').waitFor();
 };
