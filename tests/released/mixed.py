@@ -102,7 +102,8 @@ class Upgrade:
     def __init__(self, cluster: Cluster, new: str) -> None:
         self.cluster = cluster
         self.new = new
-        self.is_from_0_2 = " 0.2." in cluster.run("--version")
+        # The binary of release 0.2 reports the version 0.1.0.
+        self.is_from_0_2 = " 0.1." in cluster.run("--version")
         self.upgraded: set[int] = set()
         self.acknowledged: set[str] = set()
         self.load_lock = threading.Lock()
