@@ -74,13 +74,13 @@ def test_rule_22_abandoned_attempts_are_reported_when_they_change(node, connect,
 
     expected = [(held.id, held.fence, held.tenant, held.kind, 1)]
     session.stop(held, "LEASE_LOST")
-    eventually("the abandoned attempt is reported", lambda: abandoned_lists(session))
+    eventually("the abandoned attempt is reported", lambda: abandoned_lists(session) != [])
     session.round_trip()
     assert abandoned_lists(session) == [expected]
 
     session.close()
     successor = node.next_session()
-    eventually("the new session receives the list", lambda: abandoned_lists(successor))
+    eventually("the new session receives the list", lambda: abandoned_lists(successor) != [])
     gate.touch()
     eventually("the list is cleared", lambda: len(abandoned_lists(successor)) > 1)
     assert abandoned_lists(successor) == [expected, []]
