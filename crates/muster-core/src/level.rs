@@ -215,6 +215,8 @@ features! {
         PurgeResetsLimiters,
         /// The extended retention of a job in debug mode is not metered as storage.
         UnmeteredDebugRetention,
+        /// The error for a job's first lost worker uses the singular "1 attempt".
+        SingularCrashMessage,
     }
 }
 

@@ -31,7 +31,7 @@ pub enum AttemptEnd {
     Cancelled,
     /// The attempt lost its lease because it was still running when the cancellation grace period elapsed.
     GraceOver,
-    /// The worker closed its session cleanly without reporting an outcome for the attempt.
+    /// The lease ended without a report, and the worker had either closed its session cleanly or not started the job.
     WorkerLeft,
     /// An outcome that this version of the client does not recognise.
     Unknown,

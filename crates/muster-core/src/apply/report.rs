@@ -99,6 +99,16 @@ fn unrequested_cancel_error() -> JobError {
     }
 }
 
+/// Returns the reason to store for a suspect's attempt whose lease ended before the worker confirmed its start. The
+/// worker may still be connected.
+fn not_started_error() -> JobError {
+    JobError {
+        class: "not_started".into(),
+        message: "the worker had not started the job, so the attempt does not count".into(),
+        details: "".into(),
+    }
+}
+
 impl From<AttemptOutcome> for Ending {
     fn from(outcome: AttemptOutcome) -> Self {
         match outcome {
@@ -198,7 +208,10 @@ impl Core {
             ending.shorten_error();
         }
         let learn = matches!(ending, Ending::Succeeded(_) | Ending::Failed { .. } | Ending::Cancelled);
-        let (end, error) = ending.to_stored(reported.is_some(), self.jobs[number].cancel_asked);
+        let (end, mut error) = ending.to_stored(reported.is_some(), self.jobs[number].cancel_asked);
+        if end == AttemptEnd::WorkerLeft && self.has_not_started(number) {
+            error = not_started_error();
+        }
         self.count_attempt(number, end, &error.class);
         self.count_for_rollout(number, end);
         let sole_worker = self.record_attempt(number, end, error);

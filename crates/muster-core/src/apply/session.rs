@@ -3,6 +3,7 @@
 use crate::collections::refs::{JobRef, SessionRef};
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobState};
+use crate::level::Feature;
 use crate::protocol::command::SessionSpec;
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::{LeaseId, LogIndex, NodeId, SessionId};
@@ -177,10 +178,12 @@ impl Core {
 
 /// Returns the error for a job whose worker was lost. `alone` is true if the worker ran no other job at the time.
 pub(super) fn worker_lost(core: &Core, crashes: u32, alone: bool) -> JobError {
+    let is_singular = crashes == 1 && core.has(Feature::SingularCrashMessage);
+    let attempts = if is_singular { "attempt" } else { "attempts" };
     let mut message = worded!(
         core,
-        "the worker vanished during {crashes} attempts",
-        "the worker was lost during {crashes} attempts"
+        "the worker vanished during {crashes} {attempts}",
+        "the worker was lost during {crashes} {attempts}"
     );
     if alone {
         message.push_str(", and ran no other job during the last one");

@@ -38,7 +38,8 @@ pub enum AttemptEnd {
     Cancelled,
     /// The handler did not stop within the cancellation grace period, so the attempt lost its lease.
     GraceOver,
-    /// The worker disconnected cleanly without reporting an outcome.
+    /// The lease ended without a report and the attempt does not count: the worker disconnected cleanly, or had not
+    /// started the job.
     WorkerLeft,
 }
 

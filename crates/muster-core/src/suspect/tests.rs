@@ -151,6 +151,36 @@ fn a_suspect_that_waits_past_its_timeout_uses_no_attempt() {
 }
 
 #[test]
+fn an_unreported_attempt_records_whether_the_suspect_had_started() {
+    for (confirmed, class) in [(false, "not_started"), (true, "")] {
+        let mut bed = lost_once(LEVEL_MAX, vec![job(1)], true);
+        let session = SessionId(2);
+        if confirmed {
+            confirm(&mut bed, 1);
+            bed.one(Command::CloseSession { session });
+        } else {
+            bed.one(Command::QuietSession { session });
+            bed.now += JobOptions::default().attempt_timeout;
+            bed.one(Command::Tick);
+        }
+        let row = bed.row(1);
+        let attempt = row.past.last().unwrap();
+        assert_eq!((attempt.end, &*attempt.error.class), (AttemptEnd::WorkerLeft, class));
+    }
+}
+
+#[test]
+fn the_first_loss_is_described_in_the_singular_after_the_upgrade() {
+    for (level, attempts) in [(THIRD_RELEASE, "1 attempts"), (LEVEL_MAX, "1 attempt")] {
+        let error = lost_once(level, vec![job(1)], false).row(1).error.unwrap();
+        assert_eq!(
+            error.message.to_string(),
+            format!("the worker was lost during {attempts}")
+        );
+    }
+}
+
+#[test]
 fn a_confirmation_restarts_the_timeouts_once() {
     let mut spec = job(1);
     spec.options.attempt_timeout = 8_000;

@@ -94,7 +94,7 @@ fn line(attempt: &AttemptInfo, since: Option<SystemTime>) -> String {
         Some(AttemptEnd::Throttled) => "throttled by an external service",
         Some(AttemptEnd::Cancelled) => "stopped on cancellation",
         Some(AttemptEnd::GraceOver) => "ignored the cancellation and lost its lease",
-        Some(AttemptEnd::WorkerLeft) => "worker disconnected without reporting",
+        Some(AttemptEnd::WorkerLeft) => "lease ended without a report",
         Some(_) => "ended",
     };
     let _ = write!(line, ": {end}");

@@ -97,7 +97,7 @@ export const ENDS: Record<string, [string, string]> = {
   ATTEMPT_END_THROTTLED: ['calm', 'Throttled by a downstream service'],
   ATTEMPT_END_CANCELLED: ['calm', 'Cancelled'],
   ATTEMPT_END_GRACE_OVER: ['warn', 'Exceeded the cancellation grace period and lost its lease'],
-  ATTEMPT_END_WORKER_LEFT: ['warn', 'The worker disconnected without reporting a result'],
+  ATTEMPT_END_WORKER_LEFT: ['warn', 'The lease ended without a report from the worker'],
 };
 
 const attempt = (one: Attempt): Event => {
