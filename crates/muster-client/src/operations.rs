@@ -8,6 +8,7 @@ use muster_proto::v1::replay_service_client::ReplayServiceClient;
 use muster_proto::v1::rollout_service_client::RolloutServiceClient;
 use muster_proto::v1::usage_service_client::UsageServiceClient;
 use muster_proto::v1::watch_token_service_client::WatchTokenServiceClient;
+use muster_proto::v1::worker_service_client::WorkerServiceClient;
 
 use crate::client::Client;
 use crate::connection::rpc::rpc;
@@ -43,6 +44,8 @@ methods! {
     change MonitoringServiceClient::set_debug(SetDebugRequest) -> SetDebugResponse;
     /// Lists the tenant's kinds that are in debug mode.
     query MonitoringServiceClient::list_debug_kinds(ListDebugKindsRequest) -> ListDebugKindsResponse;
+    /// Returns a worker with its running, abandoned and recent attempts. Requires a cluster of release 0.4 or later.
+    query WorkerServiceClient::get_worker(GetWorkerRequest) -> GetWorkerResponse;
     /// Creates or replaces an alert rule.
     change AlertServiceClient::set_alert_rule(SetAlertRuleRequest) -> SetAlertRuleResponse;
     /// Deletes an alert rule and its alerts.

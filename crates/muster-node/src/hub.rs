@@ -305,15 +305,40 @@ impl ApplySink for NodeHub {
             Some(session) => self.link(session).into_iter().collect(),
             None => self.links(),
         };
-        let abandoned = links.iter().flat_map(|link| link.abandoned());
+        let abandoned = links.iter().map(|link| link.abandoned());
         let queried = links.first().filter(|_| session.is_some());
         SessionAttempts {
-            abandoned: abandoned.take(ABANDONED_MAX).collect(),
+            abandoned: take_round_robin(abandoned, ABANDONED_MAX),
             recent: queried.map_or_else(Vec::new, |link| link.recent()),
         }
     }
 
     fn vouched(&self, _from: NodeId, sessions: &[SessionId]) {
         self.scheduler.cast(SchedulerMsg::Vouched(sessions.to_vec()));
+    }
+}
+
+/// Returns up to `limit` items: the first item of every list, then the second item of every list, and so on. Long lists
+/// therefore cannot displace short ones.
+fn take_round_robin<T>(lists: impl Iterator<Item = Vec<T>>, limit: usize) -> Vec<T> {
+    let mut items: Vec<(usize, T)> = lists.flat_map(|list| list.into_iter().enumerate()).collect();
+    items.sort_by_key(|(position, _)| *position);
+    items.into_iter().take(limit).map(|(_, item)| item).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_lists_of_abandoned_attempts_do_not_hide_short_ones() {
+        let take = |limit| {
+            take_round_robin(
+                [vec![10, 11, 12], vec![20, 21, 22], vec![], vec![30]].into_iter(),
+                limit,
+            )
+        };
+        assert_eq!(take(4), [10, 20, 30, 11]);
+        assert_eq!(take(100), [10, 20, 30, 11, 21, 12, 22]);
     }
 }

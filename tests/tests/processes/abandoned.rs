@@ -77,4 +77,11 @@ async fn every_node_returns_running_and_recent_attempts_of_a_worker() {
         assert_eq!(response["recent"][0]["jobId"], finished, "{response}");
         assert_eq!(response["recent"][0]["attempt"]["end"], "ATTEMPT_END_SUCCEEDED");
     }
+
+    let request = v1::GetWorkerRequest {
+        session_id: worker.session.clone(),
+        ..v1::GetWorkerRequest::default()
+    };
+    let response = cluster.client().await.get_worker(request).await.unwrap();
+    assert_eq!(response.running[0].job_id, running);
 }
