@@ -31,7 +31,7 @@ const METHODS_WITH_JOBS: [&str; 8] = [
 
 /// Returns whether the requests of the RPC at `path` count against the limit. Cancellations and `WorkerService` are
 /// exempt, because they relieve an overloaded node.
-fn is_metered(path: &str) -> bool {
+pub(super) fn is_metered(path: &str) -> bool {
     match path.rsplit_once('/') {
         Some(("/muster.v1.JobService", method)) => !matches!(method, "CancelJob" | "CancelJobs"),
         Some((_, method)) => METHODS_WITH_JOBS.contains(&method),

@@ -43,8 +43,11 @@ pub(crate) struct JsonLayer(Arc<JsonGateway>);
 
 struct JsonGateway {
     calls: Calls,
-    /// Limits the memory of requests that are being received and parsed.
+    /// Limits the memory of the requests that may carry new jobs while they are being received and parsed.
     inbound_permits: Permits,
+    /// The same limit for all other requests. It is separate, so that a flood of jobs cannot block the cancellations and
+    /// reports that relieve it.
+    other_permits: Permits,
     /// The timeout for receiving a request.
     receive_timeout: Duration,
     /// Whether browsers are restricted to read-only calls.
@@ -64,6 +67,11 @@ impl JsonLayer {
             calls: Calls::new()?,
             inbound_permits: Permits::new(
                 "bytes of JSON that arrive",
+                options.job_bytes_max,
+                Duration::from_millis(100),
+            ),
+            other_permits: Permits::new(
+                "bytes of incoming JSON without new jobs",
                 options.job_bytes_max,
                 Duration::from_millis(100),
             ),

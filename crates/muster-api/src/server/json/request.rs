@@ -13,6 +13,7 @@ use url::form_urlencoded;
 
 use super::JsonGateway;
 use super::calls::Call;
+use crate::server::inbound::is_metered;
 
 /// The maximum size of a request without a `Content-Length` header.
 const UNKNOWN_LENGTH_MAX: usize = 1 << 20;
@@ -122,9 +123,14 @@ impl JsonGateway {
         let (parts, body) = request.into_parts();
         let access = parts.extensions.get::<Access>();
         let tenant = access.map_or_else(|| Name::from(DEFAULT_TENANT), |access| access.tenant().clone());
+        let permits = if is_metered(parts.uri.path()) {
+            &self.inbound_permits
+        } else {
+            &self.other_permits
+        };
         if parts.method == Method::GET {
             let text = query(&call.input, parts.uri.query().unwrap_or_default())?;
-            let permit = self.inbound_permits.enter_with_jobs(&tenant, COPIES * text.len())?;
+            let permit = permits.enter_with_jobs(&tenant, COPIES * text.len())?;
             return Ok((parts, text, permit));
         }
         let content_length = parts
@@ -135,7 +141,7 @@ impl JsonGateway {
         if longest > MESSAGE_BYTES_MAX {
             return Err(too_large(longest, MESSAGE_BYTES_MAX));
         }
-        let permit = self.inbound_permits.enter_with_jobs(&tenant, COPIES * longest)?;
+        let permit = permits.enter_with_jobs(&tenant, COPIES * longest)?;
         let bytes = tokio::time::timeout(self.receive_timeout, axum::body::to_bytes(body, longest)).await;
         let bytes = bytes.map_err(|_| Error::DeadlinePassed("timed out receiving the request body"))?;
         let mut bytes = bytes.map_err(|_| too_large(longest + 1, longest))?;

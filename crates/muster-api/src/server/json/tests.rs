@@ -1,5 +1,6 @@
 //! Tests of the JSON gateway against a service that echoes its requests.
 
+use futures::FutureExt;
 use http_body_util::BodyExt;
 use muster_proto::v1;
 use muster_proto::v1::job_service_server::JobServiceServer;
@@ -412,6 +413,29 @@ async fn oversized_requests_are_rejected_early() {
         let (status, _, reason, message) = expect_error(request).await;
         assert_eq!((status, &*reason), (400, "REQUEST_TOO_LARGE"));
         assert!(message.contains(found), "{message}");
+    }
+}
+
+#[tokio::test]
+async fn arriving_jobs_do_not_block_cancellations() {
+    let options = ApiOptions {
+        job_bytes_max: 1_024,
+        ..ApiOptions::default()
+    };
+    let layer = JsonLayer::new(&options).expect("descriptors");
+    let services = Routes::new(JobServiceServer::new(Echo)).into_axum_router().layer(layer);
+    // A request of unknown length holds the whole limit until its body has arrived.
+    let endless = Body::from_stream(futures::stream::pending::<Result<Vec<u8>, Infallible>>());
+    let mut stalled = Box::pin(services.clone().oneshot(post("Enqueue", "").map(|_| endless)));
+    assert!(stalled.as_mut().now_or_never().is_none());
+
+    // The stub does not implement `CancelJob`, so its status shows that the request was admitted.
+    for (call, status) in [
+        ("Enqueue", StatusCode::TOO_MANY_REQUESTS),
+        ("CancelJob", StatusCode::NOT_IMPLEMENTED),
+    ] {
+        let response = services.clone().oneshot(post(call, "{}")).await.expect("a response");
+        assert_eq!(response.status(), status, "{call}");
     }
 }
 
