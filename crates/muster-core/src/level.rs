@@ -217,6 +217,8 @@ features! {
         UnmeteredDebugRetention,
         /// The error for a job's first lost worker uses the singular "1 attempt".
         SingularCrashMessage,
+        /// A workflow retry is deduplicated by its request id, which is recorded only if the retry is accepted.
+        WorkflowRetryRequests,
     }
 }
 

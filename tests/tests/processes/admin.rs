@@ -4,7 +4,9 @@
 
 use muster_proto::v1;
 use muster_proto::v1::queue_service_client::QueueServiceClient;
-use muster_tests::Cluster;
+use muster_proto::v1::workflow_service_client::WorkflowServiceClient;
+use muster_tests::{Cluster, call_json};
+use serde_json::json;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request};
 
@@ -58,4 +60,34 @@ async fn retry_does_not_undo_later_change_by_another_client() {
     assert!(is_paused(&cluster, "mail").await);
     cluster.start_node(leader);
     cluster.agree().await;
+}
+
+/// Without the request id, a duplicate would be rejected while the workflow is running again, and would retry it a
+/// second time once it has finished.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn duplicate_workflow_retry_returns_the_original_response() {
+    let cluster = Cluster::start().await;
+    let address = cluster.address(cluster.leader().await);
+    let steps = json!({ "jobs": [{ "name": "load", "job": { "kind": "load" } }] });
+    let workflow = call_json(&address, "WorkflowService/RunWorkflow", steps).await;
+    let id = workflow["id"].as_str().unwrap();
+    let retry = |request_id: &str, id: &str| request(request_id, v1::RetryWorkflowRequest { id: id.to_owned() });
+    let first = "0195f0e2-7c1e-7000-8000-000000000001";
+    let mut service = WorkflowServiceClient::connect(address).await.unwrap();
+    for _ in 0..2 {
+        cluster.muster(&format!("workflow cancel {id}")).await.assert_success();
+        for _ in 0..2 {
+            let response = service.retry_workflow(retry(first, id)).await.unwrap();
+            assert_eq!(response.into_inner().jobs, 1);
+        }
+    }
+    let client = cluster.client().await;
+    assert_eq!(client.workflow(id.parse().unwrap()).await.unwrap().retries, 1);
+
+    let other_workflow = "0190a5d2-0000-7000-8000-000000000000";
+    let rejected = service.retry_workflow(retry(first, other_workflow)).await.unwrap_err();
+    assert_eq!(rejected.code(), Code::AlreadyExists, "{rejected}");
+    let second = "0195f0e2-7c1e-7000-8000-000000000002";
+    service.retry_workflow(retry(second, id)).await.unwrap();
+    assert_eq!(client.workflow(id.parse().unwrap()).await.unwrap().retries, 2);
 }

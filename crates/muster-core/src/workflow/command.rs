@@ -6,6 +6,7 @@ use super::row::{EndCounts, ParentRow};
 use crate::event::NewEvent;
 use crate::jobs::job::JobSpec;
 use crate::protocol::command::Command;
+use crate::protocol::hash::digest;
 use crate::protocol::ids::{JobId, Millis, Name};
 
 /// A command that manages a workflow.
@@ -69,6 +70,21 @@ pub struct WorkflowRetry {
     /// The rerun jobs whose previously received event was sent in a separate command because of its size: the job's
     /// index in `jobs`, and the key under which [`WorkflowCommand::Stage`] stored the event.
     pub staged: Vec<(u32, Name)>,
+}
+
+impl WorkflowRetry {
+    /// Returns the fingerprint of a request to retry a workflow, for use in [`Command::Once`]. It does not cover the
+    /// command, which differs each time it is built.
+    pub fn request_fingerprint(tenant: &str, id: JobId) -> u64 {
+        digest(&("RetryWorkflow", tenant, id))
+    }
+}
+
+impl Command {
+    /// Returns whether the command retries a workflow.
+    pub fn is_workflow_retry(&self) -> bool {
+        matches!(self, Self::Workflow(command) if matches!(**command, WorkflowCommand::Retry(_)))
+    }
 }
 
 impl WorkflowCommand {

@@ -360,6 +360,33 @@ fn retry_reruns_failed_steps_and_their_dependants() {
 }
 
 #[test]
+fn rejected_retry_does_not_use_up_its_request_id() {
+    for level in [THIRD_RELEASE, LEVEL_MAX] {
+        let mut bed = Harness::at_level(level);
+        let command = WorkflowCommand::Retry(Box::new(WorkflowRetry {
+            tenant: "default".into(),
+            id: FLOW,
+            retries: 0,
+            jobs: vec![],
+            revives: vec![],
+            ended: EndCounts::default(),
+            parents: vec![],
+            reruns: vec![],
+            replaces: 0,
+            staged: vec![],
+        }));
+        let reply = bed.one(Command::Once {
+            request: RequestId(7),
+            fingerprint: WorkflowRetry::request_fingerprint("default", FLOW),
+            proposed_after: 0,
+            command: Box::new(command.into()),
+        });
+        assert_eq!(reply, Reply::Refused(Refusal::UnknownWorkflow(FLOW)));
+        assert_eq!(bed.core.has_applied_request(RequestId(7)), level == THIRD_RELEASE);
+    }
+}
+
+#[test]
 fn parent_results_beyond_size_limit_are_omitted() {
     let mut bed = Harness::new();
     bed.open(1, 99);

@@ -310,7 +310,11 @@ impl World<'_> {
             // Duplicates are detected by the position of each request's first occurrence, independently of the core.
             let requests = &mut self.requests;
             for (position, command) in entry.batch.commands.iter().enumerate() {
-                if let Command::Once { request, .. } = command {
+                // A rejected workflow retry does not use up its request id.
+                if let Command::Once { request, command, .. } = command
+                    && (!command.is_workflow_retry()
+                        || matches!(applied.replies.get(position), Some(Reply::WorkflowRetried { .. })))
+                {
                     requests.entry(*request).or_insert((index, position));
                 }
             }

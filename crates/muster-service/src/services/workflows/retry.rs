@@ -40,10 +40,35 @@ impl Api {
         let id = validate::job_id("id", &request.id)?;
         self.linearize(caller.deadline).await?;
         let caller = &caller;
+        if let Some(response) = self.response_to_duplicate_retry(caller, id) {
+            return response;
+        }
         let attempt = |(), applied| async move { unless_stale(self.retry_workflow_once(caller, id, applied).await) };
-        let jobs = self.search_and_propose(caller.deadline, (), attempt).await?;
-        count_accepted(jobs.into());
-        Ok(v1::RetryWorkflowResponse { jobs })
+        match self.search_and_propose(caller.deadline, (), attempt).await {
+            Ok(jobs) => {
+                count_accepted(jobs.into());
+                Ok(v1::RetryWorkflowResponse { jobs })
+            }
+            // An earlier call with the same request id may have restarted the workflow in the meantime.
+            Err(error) => self.response_to_duplicate_retry(caller, id).unwrap_or(Err(error)),
+        }
+    }
+
+    /// Returns the original response if a workflow retry with the caller's request id has been applied.
+    fn response_to_duplicate_retry(
+        &self,
+        caller: &Caller,
+        id: JobId,
+    ) -> Option<Result<v1::RetryWorkflowResponse, Error>> {
+        let fingerprint = WorkflowRetry::request_fingerprint(&caller.tenant, id);
+        let recorded = self
+            .raft()
+            .read(|core| core.reply_to_duplicate(caller.request, fingerprint))?;
+        Some(match recorded {
+            Ok(Reply::WorkflowRetried { jobs }) => Ok(v1::RetryWorkflowResponse { jobs }),
+            Ok(other) => Err(unexpected(&other)),
+            Err(refusal) => Err(refusal.into()),
+        })
     }
 
     /// Builds and proposes the retry of a workflow from its failed steps. Returns the number of steps that run again.
@@ -92,8 +117,16 @@ impl Api {
             }
         }
         self.fit_into_command(&mut retry, caller.deadline).await?;
-        let command = WorkflowCommand::Retry(Box::new(retry));
-        match self.propose(command.into(), caller.deadline).await? {
+        let mut command = Command::from(WorkflowCommand::Retry(Box::new(retry)));
+        if Feature::WorkflowRetryRequests.is_active_at(level) {
+            command = Command::Once {
+                request: caller.request,
+                fingerprint: WorkflowRetry::request_fingerprint(&caller.tenant, id),
+                proposed_after: applied,
+                command: Box::new(command),
+            };
+        }
+        match self.propose(command, caller.deadline).await? {
             Reply::WorkflowRetried { jobs } => Ok(jobs),
             Reply::EnqueuedMany(items) => Err(first_rejection(items).1),
             other => Err(unexpected(&other)),
