@@ -3,6 +3,7 @@
 
 use muster_proto::v1;
 use muster_proto::v1::alert_service_client::AlertServiceClient;
+use muster_proto::v1::key_service_client::KeyServiceClient;
 use muster_proto::v1::monitoring_service_client::MonitoringServiceClient;
 use muster_proto::v1::replay_service_client::ReplayServiceClient;
 use muster_proto::v1::rollout_service_client::RolloutServiceClient;
@@ -46,6 +47,8 @@ methods! {
     query MonitoringServiceClient::list_debug_kinds(ListDebugKindsRequest) -> ListDebugKindsResponse;
     /// Returns a worker with its running, abandoned and recent attempts. Requires a cluster of release 0.4 or later.
     query WorkerServiceClient::get_worker(GetWorkerRequest) -> GetWorkerResponse;
+    /// Returns the caller's name, tenant and permissions.
+    query KeyServiceClient::get_caller(GetCallerRequest) -> GetCallerResponse;
     /// Creates or replaces an alert rule.
     change AlertServiceClient::set_alert_rule(SetAlertRuleRequest) -> SetAlertRuleResponse;
     /// Deletes an alert rule and its alerts.

@@ -198,6 +198,22 @@ async fn history_quota_records_deletions_in_the_audit_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tenant_show_reports_the_last_deletion_of_the_history_quota() {
+    let (_server, node) = start().await;
+    let environment = [("MUSTER_ADDRESS", node.0.as_str())];
+    let as_json = ["tenant", "show", "default", "-o", "json"];
+    let shown = muster(&as_json, &environment).await.assert_success().json();
+    assert_eq!(shown.get("history_quota"), Some(&Value::Null), "{shown}");
+
+    exceed_history_quota(&node).await;
+    let shown = muster(&as_json, &environment).await.assert_success().json();
+    assert_eq!(shown["history_quota"]["bytes_max"], 65_536, "{shown}");
+    assert!(shown["history_quota"]["last_deletion_at"].is_string(), "{shown}");
+    let page = muster(&as_json[..3], &environment).await.assert_success().stdout;
+    assert!(page.contains("last recorded deletion"), "{page}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batch_retry_does_not_count_purged_jobs() {
     let (_server, node) = start().await;
     let (batch, _) = failed_batch(&node, 2).await;

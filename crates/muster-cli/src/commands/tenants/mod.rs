@@ -1,6 +1,7 @@
 //! `muster tenant …`: creates, lists, configures, suspends, exports and purges tenants.
 
 mod export;
+mod history_quota;
 pub(crate) mod lifecycle;
 
 use std::cmp::Reverse;
@@ -224,7 +225,16 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 run.output.stale_text(tenants::json(&found.value), &page, &found);
             } else {
                 let tenant = run.client.get_tenant(&name).await.map_err(failed)?;
-                run.output.text(tenants::json(&tenant), &tenants::page(&tenant));
+                let (mut value, mut page) = (tenants::json(&tenant), tenants::page(&tenant));
+                match history_quota::read(&run.client, &name).await {
+                    Ok(Some(quota)) => {
+                        value["history_quota"] = quota.json();
+                        page = format!("{page}\n{}", quota.line(&name));
+                    }
+                    Ok(None) => value["history_quota"] = Value::Null,
+                    Err(error) => run.output.remark(&format!("could not read the history quota: {error}")),
+                }
+                run.output.text(value, &page);
             }
         }
         Verb::List { stale } => {
