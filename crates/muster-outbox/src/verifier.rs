@@ -65,6 +65,7 @@ impl Verifier {
         let is_issuer = |root: X509Certificate| {
             let (message, signature) = (certificate.tbs_certificate.as_ref(), &certificate.signature_value.data);
             root.subject().as_raw() == certificate.issuer().as_raw()
+                && may_issue(&root, now)
                 && !constrains_names(&root)
                 && is_signed(&root.public_key().raw.into(), self.algorithms.all, message, signature)
         };
@@ -171,6 +172,17 @@ fn is_signed(
         let mut algorithms = algorithms.iter();
         algorithms.any(|algorithm| key.verify_signature(*algorithm, message, signature).is_ok())
     })
+}
+
+/// Returns whether a trusted certificate may issue others at the Unix time `now`. A server's own certificate in
+/// `sslrootcert` must not authenticate other servers. A version 1 root has no extension that marks it as a CA.
+fn may_issue(root: &X509Certificate, now: i64) -> bool {
+    let validity = root.validity();
+    (validity.not_before.timestamp()..=validity.not_after.timestamp()).contains(&now)
+        && (root.is_ca() || (root.version() == X509Version::V1 && root.subject().as_raw() == root.issuer().as_raw()))
+        && root
+            .key_usage()
+            .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
 }
 
 fn constrains_names(issuer: &X509Certificate) -> bool {

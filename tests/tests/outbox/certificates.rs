@@ -38,6 +38,14 @@ issue wildcard '*.shop.test' ca basicConstraints=CA:FALSE
 issue renamed db.shop.test ca subjectAltName=DNS:other.test
 issue outside db.shop.test constrained basicConstraints=CA:FALSE
 issue outside-v1 db.shop.test constrained
+root no-signing no-signing -addext keyUsage=digitalSignature
+issue by-no-signing db.shop.test no-signing
+key pinned
+openssl req -new -key pinned.key -subj /CN=staging.test -out pinned.csr
+echo basicConstraints=CA:FALSE >pinned.ext
+openssl x509 -req -in pinned.csr -signkey pinned.key -extfile pinned.ext -out pinned.crt
+issue by-pinned db.shop.test pinned
+openssl x509 -in ca.crt -signkey ca.key -days -1 -out expired-ca.crt
 cp self.key expired.key
 openssl x509 -in self.crt -signkey self.key -days -1 -out expired.crt
 "#;
@@ -135,6 +143,7 @@ async fn verify_full_accepts_the_same_certificates_as_psql() {
                 (host, "ca", true),
                 ("other.test", "ca", false),
                 (host, "impostor", false),
+                (host, "expired-ca", false),
             ],
         ),
         ("v1", tls_1_2, &[(host, "ca", true)]),
@@ -150,6 +159,8 @@ async fn verify_full_accepts_the_same_certificates_as_psql() {
         ("renamed", tls_1_2, &[("other.test", "ca", true), (host, "ca", false)]),
         ("outside", "", &[(host, "constrained", false)]),
         ("outside-v1", "", &[(host, "constrained", false)]),
+        ("by-no-signing", "", &[(host, "no-signing", false)]),
+        ("by-pinned", "", &[(host, "pinned", false)]),
         ("expired", "", &[(host, "expired", false)]),
     ] {
         server.present(certificate, settings).await;
