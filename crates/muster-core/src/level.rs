@@ -211,6 +211,9 @@ features! {
         UnblockingRedrives,
         /// A job stays in debug mode when an enqueue with the same unique key replaces its payload and metadata.
         MergeKeepsDebugMode,
+        /// Statistics reserve capacity for the queues and kinds that alert rules need, so that their jobs are not counted
+        /// in a tenant's unnamed overflow series.
+        ReservedStatisticsSeries,
         /// Purging a tenant also removes the state of its rate limiters, which otherwise remains until it expires.
         PurgeResetsLimiters,
         /// The extended retention of a job in debug mode is not metered as storage.

@@ -182,6 +182,12 @@ impl Harness {
         made.collect()
     }
 
+    /// Applies an action to the alert rule named `rule` in the `default` tenant.
+    pub(crate) fn alert(&mut self, action: AlertAction) -> Reply {
+        let (tenant, rule) = ("default".into(), "rule".into());
+        self.one(AlertCommand { tenant, rule, action }.into())
+    }
+
     pub(crate) fn suspend(&mut self, tenant: &str) {
         let (name, note) = (tenant.into(), "".into());
         assert_eq!(self.one(TenancyCommand::Suspend { name, note }.into()), Reply::Done);
@@ -263,6 +269,20 @@ pub(crate) fn rule(
         rate: rate.map(|(count, period, burst)| RateLimit { count, period, burst }),
         concurrency,
         note: "".into(),
+    }
+}
+
+/// Builds an alert rule that selects all jobs and has no destinations.
+pub(crate) fn alert_rule(condition: AlertCondition) -> AlertRule {
+    AlertRule {
+        name: "rule".into(),
+        condition,
+        window: 60_000,
+        queue: "".into(),
+        kind: "".into(),
+        schedule: "".into(),
+        grouping: AlertGrouping::Kind,
+        notify: Vec::new(),
     }
 }
 

@@ -96,6 +96,11 @@ impl AlertCommand {
 }
 
 impl AlertRule {
+    /// Returns whether the rule's filters select the jobs of this queue and kind.
+    pub fn selects(&self, queue: &Name, kind: &Name) -> bool {
+        (self.queue.is_empty() || self.queue == *queue) && (self.kind.is_empty() || self.kind == *kind)
+    }
+
     fn check(&self) -> Result<(), Refusal> {
         if !ALERT_WINDOW.contains(&self.window) {
             return Err(out_of_range(
@@ -129,6 +134,14 @@ impl Core {
     /// Returns the alert rules of all tenants, starting after the given tenant and rule.
     pub fn alert_rules_after(&self, after: Option<(TenantId, Name)>) -> impl Iterator<Item = &AlertRow> {
         self.alerts.after(after)
+    }
+
+    /// Returns whether a failure rate rule of the tenant selects these jobs by the name of their queue or kind.
+    pub(crate) fn monitors_failure_rate(&self, tenant: TenantId, queue: &Name, kind: &Name) -> bool {
+        self.alert_rules(tenant).any(|AlertRow { rule, .. }| {
+            let has_filter = !rule.queue.is_empty() || !rule.kind.is_empty();
+            matches!(rule.condition, AlertCondition::FailureRate { .. }) && has_filter && rule.selects(queue, kind)
+        })
     }
 
     pub(crate) fn alert_command(&mut self, command: AlertCommand) -> Result<Reply, Refusal> {

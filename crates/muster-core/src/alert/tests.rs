@@ -1,30 +1,10 @@
 use crate::testing::*;
 use crate::*;
 
-fn send(bed: &mut Harness, action: AlertAction) -> Reply {
-    bed.one(
-        AlertCommand {
-            tenant: "default".into(),
-            rule: "backlog".into(),
-            action,
-        }
-        .into(),
-    )
-}
-
 fn with_rule() -> Harness {
     let mut bed = Harness::new();
-    let rule = AlertRule {
-        name: "backlog".into(),
-        condition: AlertCondition::Backlog(0),
-        window: 60_000,
-        queue: "".into(),
-        kind: "".into(),
-        schedule: "".into(),
-        grouping: AlertGrouping::Kind,
-        notify: Vec::new(),
-    };
-    assert_eq!(send(&mut bed, AlertAction::Set(rule)), Reply::Done);
+    let rule = alert_rule(AlertCondition::Backlog(0));
+    assert_eq!(bed.alert(AlertAction::Set(rule)), Reply::Done);
     bed
 }
 
@@ -49,7 +29,7 @@ fn transition(bed: &Harness, firing: bool, id: u128) -> AlertAction {
 
 /// Applies the action and returns the number of events and notifications that it causes.
 fn effects(bed: &mut Harness, action: AlertAction) -> (usize, usize) {
-    assert_eq!(send(bed, action), Reply::Done);
+    assert_eq!(bed.alert(action), Reply::Done);
     let events = bed.events.iter().filter(|event| matches!(event, Event::Published(_)));
     (events.count(), bed.made().len())
 }
@@ -70,13 +50,10 @@ fn alert_fires_and_resolves_once_despite_duplicate_proposals() {
 #[test]
 fn silence_suppresses_new_alerts_until_it_ends() {
     let mut bed = with_rule();
-    send(
-        &mut bed,
-        AlertAction::Silence {
-            duration: 1_000,
-            note: "".into(),
-        },
-    );
+    bed.alert(AlertAction::Silence {
+        duration: 1_000,
+        note: "".into(),
+    });
     let fire = transition(&bed, true, 1);
     assert_eq!(effects(&mut bed, fire), (0, 0));
     bed.now += 1_000;

@@ -1,5 +1,6 @@
 //! Counts the events of jobs and attempts in the statistics for the current minute.
 
+use super::row::Allowance;
 use super::{Counts, DAY, LastFailure, MINUTE, OVERSIZED_BYTES, Resolution};
 use crate::attempt::AttemptEnd;
 use crate::collections::refs::{JobRef, LaneRef};
@@ -21,17 +22,33 @@ fn payload_bytes(spec: &JobSpec) -> u64 {
 
 impl Core {
     fn count_in_lane(&mut self, number: LaneRef, add: impl FnOnce(&mut Counts)) {
+        self.count_in_series(number, false, add);
+    }
+
+    /// Updates the current minute's counts for a lane. `is_lost_job` is true if a job has become dead or has expired.
+    fn count_in_series(&mut self, number: LaneRef, is_lost_job: bool, add: impl FnOnce(&mut Counts)) {
         if !self.has(Feature::Statistics) {
             return;
         }
         let lane = &self.dispatch.lanes()[number];
         let mut slot = lane.stats;
-        if !self.stats.is_current(slot) {
+        let has_reserve = self.has(Feature::ReservedStatisticsSeries);
+        // An overflowing lane can get a named series later in the minute. Its cached position is not used, because a
+        // restored replica has no cache and must count into the same series.
+        if !self.stats.is_current(slot) || (has_reserve && self.stats.is_unnamed(slot)) {
             let route = &self.dispatch.routes().get(lane.route).key;
-            let key = (self.tenants[lane.tenant].row.id, &route.queue, &route.kind);
+            let tenant = self.tenants[lane.tenant].row.id;
+            let allowance = if has_reserve && is_lost_job {
+                Allowance::LostJob
+            } else if has_reserve && self.monitors_failure_rate(tenant, &route.queue, &route.kind) {
+                Allowance::Monitored
+            } else {
+                Allowance::Standard
+            };
+            let minute = Resolution::Minute.floor(self.time_of_day());
             slot = self
                 .stats
-                .slot(key, Resolution::Minute.floor(self.time_of_day()), self.entry.index);
+                .slot((tenant, &route.queue, &route.kind), allowance, minute, self.entry.index);
             self.dispatch.cache_stats_slot(number, slot);
         }
         add(self.stats.counts(slot));
@@ -105,7 +122,8 @@ impl Core {
             time => time % HELD,
         };
         let bytes = payload_bytes(&row.spec) + row.result.len() as u64;
-        self.count_in_lane(lane, |counts| {
+        let is_lost_job = matches!(row.state, JobState::Dead | JobState::Expired);
+        self.count_in_series(lane, is_lost_job, |counts| {
             counts.stored_byte_seconds += u128::from(bytes) * u128::from(until.saturating_sub(row.enqueued_at) / 1_000);
             match row.state {
                 JobState::Succeeded => counts.succeeded += 1,
@@ -153,7 +171,7 @@ impl Core {
             let is_streaming = !session.row.detached && !session.row.poller;
             if let Some(tenant) = self.tenant_of.get(owner).filter(|_| idle > 0 && is_streaming) {
                 let key = (self.tenants[*tenant].row.id, &unnamed, &unnamed);
-                let slot = self.stats.slot(key, current, self.entry.index);
+                let slot = self.stats.slot(key, Allowance::Standard, current, self.entry.index);
                 self.stats.counts(slot).idle_slot_ms += idle * MINUTE;
             }
         }

@@ -19,6 +19,7 @@ pub use row::{
     TENANT_SERIES_MAX,
 };
 
+use self::row::Allowance;
 use crate::core::Core;
 use crate::protocol::ids::{LogIndex, Millis, Name, TenantId, Timestamp};
 use crate::storage::row::{Changes, Row, RowKey};
@@ -75,7 +76,7 @@ impl StatsScope {
                 let series = all.clone().flat_map(|row| &row.series);
                 let summary = all.next().map(|first| StatsRow {
                     minute: first.minute,
-                    ..StatsRow::limited(ALL_TENANTS, first.from, series)
+                    ..StatsRow::limited(ALL_TENANTS, first.from, CLUSTER_SERIES_MAX, series)
                 });
                 summary.into_iter().collect()
             }
@@ -142,9 +143,22 @@ impl Stats {
         slot.round == self.closed_count + 1
     }
 
+    /// Returns whether a current position is that of a tenant's unnamed overflow series.
+    fn is_unnamed(&self, slot: StatsSlot) -> bool {
+        self.open[slot.row as usize].row.series[slot.series as usize]
+            .kind
+            .is_empty()
+    }
+
     /// Returns the position of the current minute's counters for a tenant, queue and kind, creating them if necessary.
     /// `from` and `index` identify the minute if this is its first count.
-    fn slot(&mut self, (tenant, queue, kind): (TenantId, &Name, &Name), from: Timestamp, index: LogIndex) -> StatsSlot {
+    fn slot(
+        &mut self,
+        (tenant, queue, kind): (TenantId, &Name, &Name),
+        allowance: Allowance,
+        from: Timestamp,
+        index: LogIndex,
+    ) -> StatsSlot {
         let row = *self.row_of.entry(tenant).or_insert(self.open.len() as u32);
         if row as usize == self.open.len() {
             let (from, minute) = self
@@ -168,7 +182,8 @@ impl Stats {
             .position(|series| series.kind == *kind && series.queue == *queue);
         let at = found.unwrap_or_else(|| {
             let unnamed = series.iter().position(|series| series.kind.is_empty());
-            let is_full = self.named >= NAMED_MAX || series.len() - usize::from(unnamed.is_some()) >= TENANT_SERIES_MAX;
+            let is_full = self.named >= allowance.limit(NAMED_MAX)
+                || series.len() - usize::from(unnamed.is_some()) >= allowance.limit(TENANT_SERIES_MAX);
             match unnamed {
                 Some(at) if is_full => return at,
                 None if is_full || kind.is_empty() => series.push(Series::unnamed(tenant)),

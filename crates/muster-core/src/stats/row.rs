@@ -10,7 +10,7 @@ use super::{DAY, MINUTE};
 use crate::protocol::ids::{JobId, LogIndex, Millis, Name, TenantId, Timestamp};
 
 /// The maximum number of queue and kind combinations for which a tenant has separate statistics in one interval. The
-/// rest are summed in one unnamed series.
+/// rest are summed in one unnamed series. A minute can have twice as many for the sake of alert rules.
 pub const TENANT_SERIES_MAX: usize = 200;
 /// The maximum number of tenant, queue and kind combinations that have separate statistics in the cluster-wide summary
 /// of one interval.
@@ -20,6 +20,29 @@ pub const CLUSTER_SERIES_MAX: usize = 500;
 pub const ALL_TENANTS: TenantId = TenantId(0);
 /// A payload larger than this many bytes counts as oversized in usage statistics.
 pub const OVERSIZED_BYTES: u64 = 256 << 10;
+
+/// Determines how far a queue and kind may exceed the limits on named series in one minute. Alert rules read these
+/// series, and cannot attribute the jobs in the unnamed one.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Allowance {
+    /// The usual limits apply.
+    Standard,
+    /// A failure rate rule selects the queue or kind by name.
+    Monitored,
+    /// A job has become dead or has expired.
+    LostJob,
+}
+
+impl Allowance {
+    /// Returns the number of named series that this allowance permits, given the standard limit.
+    pub(super) fn limit(self, standard: usize) -> usize {
+        match self {
+            Self::Standard => standard,
+            Self::Monitored => standard + standard / 2,
+            Self::LostJob => 2 * standard,
+        }
+    }
+}
 
 /// The length of the intervals in which statistics are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -219,17 +242,22 @@ impl StatsRow {
             kind: kind.clone(),
             counts,
         });
-        Self::limited(tenant, resolution.floor(at), summed.collect::<Vec<_>>().iter())
+        let limit = match resolution {
+            _ if tenant == ALL_TENANTS => CLUSTER_SERIES_MAX,
+            Resolution::Minute => Allowance::LostJob.limit(TENANT_SERIES_MAX),
+            _ => TENANT_SERIES_MAX,
+        };
+        Self::limited(tenant, resolution.floor(at), limit, summed.collect::<Vec<_>>().iter())
     }
 
-    /// Builds a statistics row from distinct series, keeping only the most important ones separate. The others are
+    /// Builds a statistics row from distinct series, keeping only the `limit` most important ones separate. The others are
     /// added to an unnamed overflow series instead of being copied.
-    pub(super) fn limited<'a>(tenant: TenantId, from: Timestamp, series: impl Iterator<Item = &'a Series>) -> Self {
-        let limit = if tenant == ALL_TENANTS {
-            CLUSTER_SERIES_MAX
-        } else {
-            TENANT_SERIES_MAX
-        };
+    pub(super) fn limited<'a>(
+        tenant: TenantId,
+        from: Timestamp,
+        limit: usize,
+        series: impl Iterator<Item = &'a Series>,
+    ) -> Self {
         let (mut named, mut rest): (Vec<_>, Vec<_>) = series.partition(|series| !series.kind.is_empty());
         if named.len() > limit {
             named.select_nth_unstable_by(limit, |a, b| a.rank().cmp(&b.rank()));

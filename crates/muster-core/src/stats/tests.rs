@@ -73,9 +73,8 @@ fn closed_minute_stays_in_memory_until_following_checkpoint() {
     assert_eq!(recent(&bed).len(), 1);
 }
 
-#[test]
-fn kinds_beyond_the_limit_share_one_series_and_keep_the_total_exact() {
-    let mut bed = Harness::new();
+/// Enqueues one job for each of 300 kinds, which exceeds the limit on a tenant's named series.
+fn exceed_series_limit(bed: &mut Harness) {
     let jobs = (1..=300).map(|id| JobSpec {
         kind: format!("kind-{id}").into(),
         ..job(id)
@@ -84,6 +83,53 @@ fn kinds_beyond_the_limit_share_one_series_and_keep_the_total_exact() {
         jobs: jobs.collect(),
         all_or_nothing: false,
     });
+}
+
+/// Returns the counts of the kind `mail` as alert rules read them, or `None` if the kind has no named series.
+fn mail_counts(bed: &Harness) -> Option<Counts> {
+    let minute = StatsRow::combine(TenantId(1), Resolution::Minute, 0, &recent(bed));
+    let series = minute.series.into_iter().find(|series| &*series.kind == "mail");
+    series.map(|series| series.counts)
+}
+
+#[test]
+fn dead_job_is_counted_under_its_kind_beyond_the_series_limit() {
+    for (level, expected) in [(THIRD_RELEASE, None), (LEVEL_MAX, Some(1))] {
+        let mut bed = Harness::at_level(level);
+        exceed_series_limit(&mut bed);
+        bed.open(1, 99);
+        bed.enqueue(job(999));
+        assert_eq!(mail_counts(&bed), None);
+        bed.end(999, failed(false, 0));
+        assert_eq!(mail_counts(&bed).map(|counts| counts.dead), expected);
+    }
+}
+
+#[test]
+fn kind_of_a_failure_rate_rule_is_counted_separately_beyond_the_series_limit() {
+    for (level, expected) in [(THIRD_RELEASE, None), (LEVEL_MAX, Some(1))] {
+        let mut bed = Harness::at_level(level);
+        exceed_series_limit(&mut bed);
+        bed.open(1, 99);
+        bed.enqueue(job(999));
+        let condition = AlertCondition::FailureRate {
+            percent: 10,
+            min_attempts: 5,
+        };
+        let rule = AlertRule {
+            kind: "mail".into(),
+            ..alert_rule(condition)
+        };
+        assert_eq!(bed.alert(AlertAction::Set(rule)), Reply::Done);
+        bed.end(999, succeeded());
+        assert_eq!(mail_counts(&bed).map(|counts| counts.succeeded), expected);
+    }
+}
+
+#[test]
+fn kinds_beyond_the_limit_share_one_series_and_keep_the_total_exact() {
+    let mut bed = Harness::new();
+    exceed_series_limit(&mut bed);
     let series = recent(&bed);
     assert_eq!(series.len(), TENANT_SERIES_MAX + 1);
     assert_eq!(series.iter().map(|series| series.counts.enqueued).sum::<u64>(), 300);

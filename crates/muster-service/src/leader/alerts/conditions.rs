@@ -127,8 +127,7 @@ impl Observations {
     /// Returns the alert subject under which a rule counts the jobs of this queue and kind: the queue, the kind, or an
     /// empty name for the total. Returns `None` if the rule ignores these jobs.
     fn subject(&self, rule: &AlertRule, queue: &Name, kind: &Name) -> Option<Name> {
-        let selects = |selected: &Name, name: &Name| selected.is_empty() || selected == name;
-        let is_selected = selects(&rule.queue, queue) && selects(&rule.kind, kind);
+        let is_selected = rule.selects(queue, kind);
         (is_selected && !self.notifications.contains(&(queue.clone(), kind.clone()))).then(|| match rule.grouping {
             AlertGrouping::Kind => kind.clone(),
             AlertGrouping::Queue => queue.clone(),
