@@ -178,3 +178,13 @@ async fn schedule_rule_fires_when_consecutive_ticks_are_skipped() {
     let summary = rules["rules"][0]["firing"][0]["summary"].as_str().unwrap();
     assert!(summary.contains("ticks in a row"), "{summary}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn application_jobs_of_a_notification_kind_are_monitored() {
+    let (_server, node) = start().await;
+    let rule = json!({ "name": "dead", "deadJobs": 1, "notify": [{ "kind": "send-email", "queue": "default" }] });
+    node.call("AlertService/SetAlertRule", json!({ "rule": rule })).await;
+    node.enqueue([json!({ "kind": "send-email", "maxAttempts": 1 })]).await;
+    assert_eq!(node.run("send-email", Some("SmtpError")).await.len(), 1);
+    until_firing(&node, &["dead send-email"]).await;
+}

@@ -92,7 +92,7 @@ pub struct RuleArgs {
     /// Notify by enqueueing a job of this kind
     #[arg(long, value_name = "KIND")]
     notify_kind: Option<String>,
-    /// Queue of the --notify-kind job [default: alerts]
+    /// Queue of the --notify-kind job; rules ignore notifications only in the default queue [default: alerts]
     #[arg(long, value_name = "QUEUE", requires = "notify_kind")]
     notify_queue: Option<String>,
 }
@@ -115,7 +115,7 @@ struct ConditionArgs {
     /// Fire while a job has been available for longer than this and no connected worker accepts it
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     no_workers: Option<Duration>,
-    /// Fire while this schedule, or any schedule, has missed a tick in the window, or its latest run is dead or expired
+    /// Fire while this schedule, or any schedule, has missed a tick or skipped two in a row in the window, or its latest run is dead or expired
     #[arg(long, value_name = "NAME")]
     #[allow(clippy::option_option, reason = "clap's type for an option with an optional value")]
     schedule: Option<Option<String>>,

@@ -22,7 +22,7 @@ pub enum AlertCondition {
     Backlog(u64),
     /// A job has been available for longer than this, and no connected worker accepts it.
     NoWorkers(Millis),
-    /// A schedule missed the latest time at which it was due, or its latest run did not succeed.
+    /// A schedule missed a tick or skipped consecutive ticks in the window, or its latest run is dead or expired.
     Schedule,
 }
 

@@ -48,7 +48,7 @@ pub(super) struct Observations {
     pub(super) waiting: BTreeMap<(Name, Name), Waiting>,
     /// The schedules whose latest run failed, or that recently missed a scheduled time.
     pub(super) schedules: Vec<ScheduleView>,
-    /// The queues and kinds of the jobs that deliver alert notifications. Alert rules ignore them, so that a failing
+    /// The queues and kinds that contain only alert notifications. Alert rules ignore them, so that a failing
     /// notification cannot cause another one.
     pub(super) notifications: BTreeSet<(Name, Name)>,
 }

@@ -16,7 +16,7 @@ use self::conditions::{Observations, Waiting, schedule_problem};
 use super::runner::LeaderTask;
 use crate::api::Api;
 use crate::errors::Error;
-use crate::services::alerts::notify::{EVENTS, Notice, Status, route};
+use crate::services::alerts::notify::{ALERTS_QUEUE, EVENTS, Notice, Status, route};
 
 /// The minimum pause between two evaluations of the alert rules.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -48,7 +48,8 @@ fn next_with_rules(core: &Core, tenant: TenantId) -> Option<TenantId> {
     later.next().map(|row| row.tenant)
 }
 
-/// Returns the queues and kinds of the jobs that alerts create in a tenant, directly or through event rules.
+/// Returns the queues and kinds of the jobs that alerts create in a tenant's `alerts` queue, directly or through event
+/// rules. Other queues are omitted, because the application may enqueue jobs of the same kind there.
 fn notification_routes(core: &Core, tenant: TenantId) -> BTreeSet<(Name, Name)> {
     let direct = core
         .alert_rules(tenant)
@@ -58,6 +59,7 @@ fn notification_routes(core: &Core, tenant: TenantId) -> BTreeSet<(Name, Name)> 
         .filter(|row| EVENTS.contains(&&*row.rule.event));
     direct
         .chain(on_events.map(|row| (row.rule.job.queue.clone(), row.rule.job.kind.clone())))
+        .filter(|(queue, _)| &**queue == ALERTS_QUEUE)
         .collect()
 }
 
