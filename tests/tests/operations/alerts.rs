@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use muster_proto::v1::TestAlertRuleRequest;
+use muster_proto::v1::alert_service_client::AlertServiceClient;
 use muster_tests::eventually;
 
 use super::*;
@@ -187,4 +189,22 @@ async fn application_jobs_of_a_notification_kind_are_monitored() {
     node.enqueue([json!({ "kind": "send-email", "maxAttempts": 1 })]).await;
     assert_eq!(node.run("send-email", Some("SmtpError")).await.len(), 1);
     until_firing(&node, &["dead send-email"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retried_test_call_sends_one_notification() {
+    let (server, node) = start().await;
+    set(&node, "backlog", json!({ "backlog": 9 })).await;
+    let service = AlertServiceClient::connect(node.0.clone()).await.unwrap();
+    let call = async || {
+        let mut request = tonic::Request::new(TestAlertRuleRequest { name: "backlog".into() });
+        let id = "0190f5f0-7e6b-7000-8000-000000000001".parse().unwrap();
+        request.metadata_mut().insert("muster-request-id", id);
+        let response = service.clone().test_alert_rule(request).await.unwrap();
+        response.into_inner().job_ids
+    };
+    let first = call().await;
+    advance(&server, SECOND).await;
+    assert_eq!(call().await, first);
+    assert_eq!(notifications(&node, None).await, ["backlog test"]);
 }

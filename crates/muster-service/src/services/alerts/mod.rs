@@ -99,15 +99,25 @@ impl Api {
             since: now,
             at: now,
         };
-        let jobs = notice.jobs(self.webhooks(), self.raft().read(|core| core.meta().applied))?;
+        let applied = self.raft().read(|core| core.meta().applied);
+        let jobs = notice.jobs(self.webhooks(), applied)?;
         let job_ids = jobs.iter().map(|job| job.id.to_string()).collect();
-        // The job ids are derived from the request id, so a retry is harmless.
-        let command = AlertCommand {
-            tenant: caller.tenant.clone(),
-            rule: name,
-            action: AlertAction::Test(jobs),
+        let command = |jobs| {
+            Command::from(AlertCommand {
+                tenant: caller.tenant.clone(),
+                rule: name.clone(),
+                action: AlertAction::Test(jobs),
+            })
         };
-        self.propose(Command::from(command), caller.deadline).await?;
+        // A retry derives the same job ids from the request id. Its payloads contain a later time, so the fingerprint
+        // excludes the jobs.
+        let once = Command::Once {
+            request: caller.request,
+            fingerprint: command(Vec::new()).fingerprint(),
+            proposed_after: applied,
+            command: Box::new(command(jobs)),
+        };
+        self.propose(once, caller.deadline).await?;
         Ok(v1::TestAlertRuleResponse { job_ids })
     }
 
