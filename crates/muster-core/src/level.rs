@@ -214,6 +214,9 @@ features! {
         /// Statistics reserve capacity for the queues and kinds that alert rules need, so that their jobs are not counted
         /// in a tenant's unnamed overflow series.
         ReservedStatisticsSeries,
+        /// A firing alert records the destinations that it notified when its rule's destinations change, so that they
+        /// receive its resolution.
+        AlertsRememberDestinations,
         /// Purging a tenant also removes the state of its rate limiters, which otherwise remains until it expires.
         PurgeResetsLimiters,
         /// The extended retention of a job in debug mode is not metered as storage.

@@ -208,3 +208,19 @@ async fn retried_test_call_sends_one_notification() {
     assert_eq!(call().await, first);
     assert_eq!(notifications(&node, None).await, ["backlog test"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn resolution_goes_to_the_destination_that_was_notified() {
+    let (_server, node) = start().await;
+    set(&node, "backlog", json!({ "backlog": 0, "kind": "report" })).await;
+    node.enqueue([json!({ "kind": "report" })]).await;
+    until_firing(&node, &["backlog report"]).await;
+    assert_eq!(notifications(&node, None).await, ["backlog firing"]);
+
+    let rule = json!({ "name": "backlog", "backlog": 0, "kind": "report", "notify": [{ "kind": "chat" }] });
+    node.call("AlertService/SetAlertRule", json!({ "rule": rule })).await;
+    node.run("report", None).await;
+    until_firing(&node, &[]).await;
+    assert_eq!(notifications(&node, None).await, ["backlog resolved"]);
+    assert!(node.run("chat", None).await.is_empty());
+}

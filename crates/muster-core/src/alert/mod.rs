@@ -200,7 +200,12 @@ impl Core {
 
     fn with_rule(&self, tenant: TenantId, current: Option<AlertRow>, rule: AlertRule) -> Result<AlertRow, Refusal> {
         rule.check()?;
-        if let Some(row) = current {
+        if let Some(mut row) = current {
+            if rule.notify != row.rule.notify && self.has(Feature::AlertsRememberDestinations) {
+                for alert in &mut row.firing {
+                    alert.notified.get_or_insert_with(|| row.rule.notify.clone());
+                }
+            }
             return Ok(AlertRow { rule, ..row });
         }
         if self.alert_rules(tenant).count() >= ALERT_RULES_MAX {
@@ -236,6 +241,7 @@ impl Core {
                     subject,
                     since,
                     summary,
+                    notified: None,
                 },
             ),
             (Ok(at), None) => drop(row.firing.remove(at)),

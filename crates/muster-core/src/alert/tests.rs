@@ -69,3 +69,23 @@ fn full_quota_does_not_block_notification() {
     let fire = transition(&bed, true, 1);
     assert_eq!(effects(&mut bed, fire).1, 1);
 }
+
+#[test]
+fn firing_alert_remembers_its_first_destinations() {
+    let webhook = |name: &str| vec![AlertDestination::Webhook(name.into())];
+    let set = |name| {
+        AlertAction::Set(AlertRule {
+            notify: webhook(name),
+            ..alert_rule(AlertCondition::Backlog(0))
+        })
+    };
+    for (level, expected) in [(THIRD_RELEASE, None), (LEVEL_MAX, Some(webhook("first")))] {
+        let mut bed = Harness::at_level(level);
+        bed.alert(set("first"));
+        let fire = transition(&bed, true, 1);
+        bed.alert(fire);
+        bed.alert(set("second"));
+        bed.alert(set("third"));
+        assert_eq!(row(&bed).firing[0].notified, expected);
+    }
+}

@@ -110,6 +110,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
             subject: "welcome".into(),
             since: NOW,
             summary: "3 of 5 attempts failed".into(),
+            notified: None,
         }],
         silenced_until: NOW + 1,
         silence_note: "deploying".into(),

@@ -301,6 +301,7 @@ mod tests {
             subject: "sms".into(),
             since: 0,
             summary: "".into(),
+            notified: None,
         });
         assert!(
             seen.problems(&rule).contains_key("sms"),

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use muster_core::ranges::ALERTS_FIRING_MAX;
 use muster_core::{
-    AlertAction, AlertChange, AlertCommand, AlertCondition, AlertRow, Core, LaneLoad, Name, Resolution, ScheduleView,
-    StatsScope, TenantId, Timestamp,
+    AlertAction, AlertChange, AlertCommand, AlertCondition, AlertDestination, AlertRow, Core, LaneLoad, Name,
+    Resolution, ScheduleView, StatsScope, TenantId, Timestamp,
 };
 use tokio::time::{Instant, Sleep};
 
@@ -171,12 +171,13 @@ impl Api {
         mut problems: BTreeMap<Name, String>,
     ) -> Result<Vec<AlertChange>, Error> {
         let (now, offset) = (self.now(), self.raft().clock_offset());
-        let change = |status, subject: &Name, summary: &str, since| {
+        let change = |status, subject: &Name, summary: &str, since, destinations: &[AlertDestination]| {
             let notice = Notice {
                 id: rand::random(),
                 status,
                 tenant,
                 rule: &row.rule,
+                destinations,
                 subject,
                 summary,
                 since,
@@ -206,12 +207,13 @@ impl Api {
                 &alert.subject,
                 &alert.summary,
                 alert.since.saturating_add_signed(offset),
+                alert.notified.as_ref().unwrap_or(&row.rule.notify),
             )
         });
         let fired = problems
             .iter()
             .take(capacity)
-            .map(|(subject, summary)| change(Status::Firing, subject, summary, now));
+            .map(|(subject, summary)| change(Status::Firing, subject, summary, now, &row.rule.notify));
         resolved.chain(fired).collect()
     }
 }

@@ -94,6 +94,7 @@ impl Api {
             status: Status::Test,
             tenant: &caller.tenant,
             rule: &row.rule,
+            destinations: &row.rule.notify,
             subject: "",
             summary: "This is a test notification.",
             since: now,

@@ -71,6 +71,7 @@ pub(crate) struct Notice<'a> {
     pub(crate) status: Status,
     pub(crate) tenant: &'a Name,
     pub(crate) rule: &'a AlertRule,
+    pub(crate) destinations: &'a [AlertDestination],
     pub(crate) subject: &'a str,
     pub(crate) summary: &'a str,
     pub(crate) since: Timestamp,
@@ -193,11 +194,11 @@ impl Notice<'_> {
         ))
     }
 
-    /// Builds one notification job for each destination of the alert rule, skipping any webhook that the tenant may no
+    /// Builds one notification job for each destination, skipping any webhook that the tenant may no
     /// longer use.
     pub(crate) fn jobs(&self, webhooks: &[Webhook], applied: LogIndex) -> Result<Vec<JobSpec>, Violation> {
         let mut jobs = Vec::new();
-        for (position, destination) in (1..).zip(&self.rule.notify) {
+        for (position, destination) in (1..).zip(self.destinations) {
             let (queue, kind) = route(destination);
             // The ordering key ensures that an alert's resolution is delivered after its firing.
             let alert = blake3::hash(format!("{} {} {} {kind}", self.tenant, self.rule.name, self.subject).as_bytes());
