@@ -217,6 +217,8 @@ features! {
         /// A firing alert records the destinations that it notified when its rule's destinations change, so that they
         /// receive its resolution.
         AlertsRememberDestinations,
+        /// Alert rules for expired jobs and blocked ordering keys, and a minimum duration for any rule.
+        ExtendedAlertRules,
         /// Purging a tenant also removes the state of its rate limiters, which otherwise remains until it expires.
         PurgeResetsLimiters,
         /// The extended retention of a job in debug mode is not metered as storage.

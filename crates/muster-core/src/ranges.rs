@@ -136,6 +136,8 @@ pub const ALERT_DESTINATIONS_MAX: usize = 5;
 pub const ALERTS_FIRING_MAX: usize = 50;
 /// The window over which an alert rule is evaluated: 1 minute to 6 hours.
 pub const ALERT_WINDOW: RangeInclusive<Millis> = 60_000..=6 * 3_600_000;
+/// The longest time for which an alert rule can require its condition to hold before it fires: 24 hours.
+pub const ALERT_MIN_DURATION_MAX: Millis = 24 * 3_600_000;
 
 /// The longest time for which a job kind can be put into debug mode.
 pub const DEBUG_FOR_MAX: Millis = 24 * 3_600_000;

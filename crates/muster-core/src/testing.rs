@@ -283,6 +283,7 @@ pub(crate) fn alert_rule(condition: AlertCondition) -> AlertRule {
         schedule: "".into(),
         grouping: AlertGrouping::Kind,
         notify: Vec::new(),
+        min_duration: 0,
     }
 }
 

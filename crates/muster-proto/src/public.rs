@@ -5187,7 +5187,9 @@ pub struct AlertRule {
     pub grouping: i32,
     #[prost(message, repeated, tag = "12")]
     pub notify: ::prost::alloc::vec::Vec<AlertDestination>,
-    #[prost(oneof = "alert_rule::Condition", tags = "2, 3, 4, 5, 6, 7")]
+    #[prost(message, optional, tag = "15")]
+    pub min_duration: ::core::option::Option<::prost_types::Duration>,
+    #[prost(oneof = "alert_rule::Condition", tags = "2, 3, 4, 5, 6, 7, 13, 14")]
     pub condition: ::core::option::Option<alert_rule::Condition>,
 }
 /// Nested message and enum types in `AlertRule`.
@@ -5206,6 +5208,10 @@ pub mod alert_rule {
         NoWorkers(::prost_types::Duration),
         #[prost(message, tag = "7")]
         Schedule(super::ScheduleCondition),
+        #[prost(uint64, tag = "13")]
+        ExpiredJobs(u64),
+        #[prost(uint64, tag = "14")]
+        BlockedKeys(u64),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

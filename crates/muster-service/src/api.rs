@@ -8,6 +8,7 @@ use muster_node::Node;
 use muster_object_storage::{Backups, Payloads};
 use muster_raft::Raft;
 use muster_store::StateStore;
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -17,6 +18,7 @@ use crate::caller::deadline;
 use crate::caller::request_id;
 use crate::caller::{CallContext, Caller};
 use crate::errors::Error;
+use crate::leader::PendingAlerts;
 use crate::options::ApiOptions;
 use crate::permits::Permits;
 use crate::services::alerts::Webhook;
@@ -40,6 +42,7 @@ struct Shared {
     follows: Permits,
     job_bytes: Permits,
     notes: Notes,
+    pending_alerts: Mutex<PendingAlerts>,
     stopping: CancellationToken,
 }
 
@@ -71,6 +74,7 @@ impl Api {
             backups,
             options,
             notes,
+            pending_alerts: Mutex::default(),
             stopping,
         }))
     }
@@ -94,6 +98,11 @@ impl Api {
 
     pub(crate) fn webhooks(&self) -> &[Webhook] {
         &self.0.options.webhooks
+    }
+
+    /// Returns the alerts that are waiting for their rule's minimum duration. An evaluation of the rules holds the lock.
+    pub(crate) fn pending_alerts(&self) -> &Mutex<PendingAlerts> {
+        &self.0.pending_alerts
     }
 
     pub(crate) fn watch_origins(&self) -> &[String] {

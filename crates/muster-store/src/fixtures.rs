@@ -189,6 +189,15 @@ fn rollout_fallback_encoding_is_stable() {
     );
 }
 
+#[test]
+fn extended_alert_encoding_is_stable() {
+    for (name, row) in operations::extended_alerts() {
+        check(name, &row, &encode_row(&row).unwrap(), |bytes| {
+            decode_row(bytes).unwrap()
+        });
+    }
+}
+
 /// Values stored by release 0.1 must keep their meaning. Fields that were added later decode as zero and take no space,
 /// so re-encoding such a value always produces the same bytes. `format-1.txt` lists their hashes.
 #[test]

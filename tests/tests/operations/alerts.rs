@@ -152,6 +152,11 @@ async fn an_invalid_rule_is_rejected_with_its_field() {
             "rule.failure_rate.percent is 150",
         ),
         (json!({ "name": "a", "deadJobs": 1, "window": "1s" }), "rule.window"),
+        (json!({ "name": "a", "expiredJobs": 0 }), "rule.expired_jobs"),
+        (
+            json!({ "name": "a", "backlog": 1, "minDuration": "86401s" }),
+            "rule.min_duration",
+        ),
         (
             json!({ "name": "a", "backlog": 1, "notify": [{ "webhook": "pager" }] }),
             "rule.notify[0].webhook",
@@ -223,4 +228,17 @@ async fn resolution_goes_to_the_destination_that_was_notified() {
     until_firing(&node, &[]).await;
     assert_eq!(notifications(&node, None).await, ["backlog resolved"]);
     assert!(node.run("chat", None).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rules_fire_for_expired_jobs_and_blocked_ordering_keys() {
+    let (server, node) = start().await;
+    set(&node, "blocked", json!({ "blockedKeys": 1 })).await;
+    set(&node, "expired", json!({ "expiredJobs": 1 })).await;
+    let ordered = |kind: &str| json!({ "kind": kind, "maxAttempts": 1, "orderingKey": "account", "orderingPolicy": "ORDERING_POLICY_STRICT" });
+    let expiring = json!({ "kind": "remind", "expiresIn": "1s" });
+    node.enqueue([ordered("charge"), ordered("refund"), expiring]).await;
+    assert_eq!(node.run("charge", Some("Declined")).await.len(), 1);
+    advance(&server, MINUTE).await;
+    until_firing(&node, &["blocked refund", "expired remind"]).await;
 }

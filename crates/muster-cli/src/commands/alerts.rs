@@ -72,11 +72,14 @@ pub struct RuleArgs {
     condition: ConditionArgs,
     /// Minimum number of finished attempts in the window for --failure-rate [default: 5]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    #[arg(conflicts_with_all = ["dead_jobs", "latency", "backlog", "no_workers", "schedule"])]
+    #[arg(conflicts_with_all = ["dead_jobs", "expired_jobs", "blocked_keys", "latency", "backlog", "no_workers", "schedule"])]
     min_attempts: Option<u32>,
-    /// The period for --failure-rate, --dead-jobs and missed ticks, from 1m to 6h [default: 5m]
+    /// The period for --failure-rate, --dead-jobs, --expired-jobs and missed ticks, from 1m to 6h [default: 5m]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     window: Option<Duration>,
+    /// Fire only after the condition has held for this long, up to 24h [default: 0s]
+    #[arg(long = "for", value_parser = parse::duration, value_name = "DURATION")]
+    min_duration: Option<Duration>,
     /// Only jobs in this queue
     #[arg(long)]
     queue: Option<String>,
@@ -106,6 +109,12 @@ struct ConditionArgs {
     /// Fire while at least this many jobs have become dead in the window
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     dead_jobs: Option<u64>,
+    /// Fire while at least this many jobs have expired in the window
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    expired_jobs: Option<u64>,
+    /// Fire while at least this many ordering keys have jobs that are waiting behind a dead job
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    blocked_keys: Option<u64>,
     /// Fire while the oldest available job has waited for longer than this
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     latency: Option<Duration>,
@@ -136,6 +145,8 @@ impl RuleArgs {
                 .failure_rate
                 .map(|percent| Condition::FailureRate(proto::FailureRateCondition { percent, min_attempts })),
             given.dead_jobs.map(Condition::DeadJobs),
+            given.expired_jobs.map(Condition::ExpiredJobs),
+            given.blocked_keys.map(Condition::BlockedKeys),
             given.latency.map(message::duration).map(Condition::Latency),
             given.backlog.map(Condition::Backlog),
             given.no_workers.map(message::duration).map(Condition::NoWorkers),
@@ -168,6 +179,10 @@ impl RuleArgs {
             kind: self.kind.unwrap_or_default(),
             grouping: grouping.into(),
             notify: webhooks.chain(job).collect(),
+            min_duration: self
+                .min_duration
+                .filter(|duration| !duration.is_zero())
+                .map(message::duration),
         }
     }
 }
@@ -184,6 +199,9 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 })
                 .await;
             set.map_err(|error| Failure::idempotent(format!("set alert rule {name:?}"), error))?;
+            if rule.min_duration.is_some() {
+                check_min_duration(&run.client, name).await?;
+            }
             run.output.text(
                 alerts::rule_json(&rule),
                 &format!("alert rule {name} set: {}", alerts::condition(&rule)),
@@ -235,6 +253,22 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 &format!("alert rule {name} deleted"),
             );
         }
+    }
+    Ok(())
+}
+
+/// Fails if the cluster stored the rule without its minimum duration, which release 0.3 ignores. The check is skipped if
+/// the rules cannot be listed.
+async fn check_min_duration(client: &Client, name: &str) -> Result<(), Failure> {
+    let listed = client.list_alerts(proto::ListAlertsRequest::default()).await;
+    let statuses = listed.map(|listed| listed.rules).unwrap_or_default();
+    let mut rules = statuses.into_iter().filter_map(|status| status.rule);
+    if rules.any(|rule| rule.name == name && rule.min_duration.is_none()) {
+        let message = "the cluster stored the rule but ignored this option; install release 0.4 on all nodes and run `muster cluster upgrade`";
+        return Err(Failure::not_applied(
+            format!("set --for of alert rule {name:?}"),
+            message,
+        ));
     }
     Ok(())
 }
@@ -328,6 +362,11 @@ mod tests {
                 "failure rate above 20% in 10m, kind send",
             ),
             ("--dead-jobs 3", "at least 3 dead job(s)"),
+            ("--expired-jobs 2 --window 10m", "at least 2 expired job(s) in 10m"),
+            (
+                "--blocked-keys 1 --for 5m",
+                "at least 1 blocked ordering key(s), lasting 5m",
+            ),
             ("--latency 90s --queue mail", "oldest wait above 1m30s, queue mail"),
             ("--backlog 0", "more than 0 available job(s)"),
             ("--no-workers 1m", "no worker for 1m"),

@@ -18,6 +18,8 @@ pub(crate) fn condition(rule: &AlertRule) -> String {
     let condition = match &rule.condition {
         Some(Condition::FailureRate(rate)) => format!("failure rate above {}%{window}", rate.percent),
         Some(Condition::DeadJobs(jobs)) => format!("at least {jobs} dead job(s){window}"),
+        Some(Condition::ExpiredJobs(jobs)) => format!("at least {jobs} expired job(s){window}"),
+        Some(Condition::BlockedKeys(keys)) => format!("at least {keys} blocked ordering key(s)"),
         Some(Condition::Latency(wait)) => format!("oldest wait above {}", length(Some(*wait))),
         Some(Condition::Backlog(jobs)) => format!("more than {jobs} available job(s)"),
         Some(Condition::NoWorkers(wait)) => format!("no worker for {}", length(Some(*wait))),
@@ -29,7 +31,10 @@ pub(crate) fn condition(rule: &AlertRule) -> String {
     };
     let queue = optional(&rule.queue).map(|queue| format!("queue {queue}"));
     let kind = optional(&rule.kind).map(|kind| format!("kind {kind}"));
-    [Some(condition), queue, kind]
+    let lasting = rule
+        .min_duration
+        .map(|duration| format!("lasting {}", length(Some(duration))));
+    [Some(condition), lasting, queue, kind]
         .into_iter()
         .flatten()
         .collect::<Vec<_>>()
@@ -77,6 +82,8 @@ pub(crate) fn rule_json(rule: &AlertRule) -> Value {
             json!({ "failure_rate": { "percent": rate.percent, "min_attempts": rate.min_attempts } })
         }
         Condition::DeadJobs(jobs) => json!({ "dead_jobs": jobs }),
+        Condition::ExpiredJobs(jobs) => json!({ "expired_jobs": jobs }),
+        Condition::BlockedKeys(keys) => json!({ "blocked_keys": keys }),
         Condition::Latency(wait) => json!({ "latency_ms": millis(Some(*wait)) }),
         Condition::Backlog(jobs) => json!({ "backlog": jobs }),
         Condition::NoWorkers(wait) => json!({ "no_workers_ms": millis(Some(*wait)) }),
@@ -92,6 +99,7 @@ pub(crate) fn rule_json(rule: &AlertRule) -> Value {
         "name": rule.name,
         "condition": condition,
         "window_ms": millis(rule.window),
+        "min_duration_ms": millis(rule.min_duration),
         "queue": optional(&rule.queue),
         "kind": optional(&rule.kind),
         "grouping": grouping,

@@ -20,7 +20,9 @@ use crate::protocol::command::Command;
 use crate::protocol::hash::{Effect, digest, text};
 use crate::protocol::ids::{LogIndex, Millis, Name, TenantId};
 use crate::protocol::reply::{Refusal, Reply};
-use crate::ranges::{self, ALERT_DESTINATIONS_MAX, ALERT_RULES_MAX, ALERT_WINDOW, ALERTS_FIRING_MAX, SPAN_MAX};
+use crate::ranges::{
+    self, ALERT_DESTINATIONS_MAX, ALERT_MIN_DURATION_MAX, ALERT_RULES_MAX, ALERT_WINDOW, ALERTS_FIRING_MAX, SPAN_MAX,
+};
 
 /// A change to one alert rule of a tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,6 +84,18 @@ impl From<AlertCommand> for Command {
 }
 
 impl AlertCommand {
+    /// Returns the first field of the command's rule that needs [`Feature::ExtendedAlertRules`].
+    pub(crate) fn extended_field(&self) -> Option<&'static str> {
+        let AlertAction::Set(rule) = &self.action else {
+            return None;
+        };
+        match rule.condition {
+            AlertCondition::ExpiredJobs(_) => Some("rule.expired_jobs"),
+            AlertCondition::BlockedKeys(_) => Some("rule.blocked_keys"),
+            _ => (rule.min_duration != 0).then_some("rule.min_duration"),
+        }
+    }
+
     /// Returns the specifications of the jobs and events in the command.
     pub(crate) fn specs(&self) -> Vec<&JobSpec> {
         match &self.action {
@@ -108,6 +122,10 @@ impl AlertRule {
                 format!("{} ms", self.window),
                 "1 minute to 6 hours",
             ));
+        }
+        if self.min_duration > ALERT_MIN_DURATION_MAX {
+            let value = format!("{} ms", self.min_duration);
+            return Err(out_of_range("rule.min_duration", value, "at most 24 hours"));
         }
         if self.notify.len() > ALERT_DESTINATIONS_MAX {
             let allowed = format!("at most {ALERT_DESTINATIONS_MAX} destinations");
@@ -146,6 +164,9 @@ impl Core {
 
     pub(crate) fn alert_command(&mut self, command: AlertCommand) -> Result<Reply, Refusal> {
         self.needs(Feature::Alerts)?;
+        if command.extended_field().is_some() {
+            self.needs(Feature::ExtendedAlertRules)?;
+        }
         let key = (self.owner(&command.tenant)?, command.rule.clone());
         let row = match (command.action, self.alerts.get(&key).cloned()) {
             (AlertAction::Set(rule), current) => self.with_rule(

@@ -24,6 +24,10 @@ pub enum AlertCondition {
     NoWorkers(Millis),
     /// A schedule missed a tick or skipped consecutive ticks in the window, or its latest run is dead or expired.
     Schedule,
+    /// At least this many jobs expired in the window.
+    ExpiredJobs(u64),
+    /// At least this many ordering keys have jobs that are waiting behind a dead job.
+    BlockedKeys(u64),
 }
 
 /// Determines whether an alert rule fires separately for each job kind, for each queue, or once for all selected jobs.
@@ -59,7 +63,7 @@ pub struct AlertRule {
     pub name: Name,
     /// The condition under which the rule fires an alert.
     pub condition: AlertCondition,
-    /// The period over which failures and dead jobs are counted.
+    /// The period over which failures, dead jobs and expired jobs are counted.
     pub window: Millis,
     /// The queue whose jobs the rule monitors, or empty for all queues.
     pub queue: Name,
@@ -73,6 +77,8 @@ pub struct AlertRule {
     pub grouping: AlertGrouping,
     /// The webhooks and jobs through which the rule's notifications are sent.
     pub notify: Vec<AlertDestination>,
+    /// How long the condition must hold without interruption before an alert fires, or 0 to fire immediately.
+    pub min_duration: Millis,
 }
 
 /// An alert that is firing.

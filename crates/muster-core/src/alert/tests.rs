@@ -89,3 +89,26 @@ fn firing_alert_remembers_its_first_destinations() {
         assert_eq!(row(&bed).firing[0].notified, expected);
     }
 }
+
+#[test]
+fn extended_rules_wait_for_the_upgrade() {
+    let delayed = AlertRule {
+        min_duration: 1_000,
+        ..alert_rule(AlertCondition::Backlog(0))
+    };
+    for (rule, field) in [
+        (alert_rule(AlertCondition::ExpiredJobs(1)), "rule.expired_jobs"),
+        (alert_rule(AlertCondition::BlockedKeys(1)), "rule.blocked_keys"),
+        (delayed, "rule.min_duration"),
+    ] {
+        let command = Command::from(AlertCommand {
+            tenant: "default".into(),
+            rule: "rule".into(),
+            action: AlertAction::Set(rule),
+        });
+        assert_eq!(command.required_level().unwrap().field, Some(field));
+        let rejected = Harness::at_level(THIRD_RELEASE).one(command.clone());
+        assert!(matches!(rejected, Reply::Refused(_)), "{field}: {rejected:?}");
+        assert_eq!(Harness::new().one(command), Reply::Done);
+    }
+}

@@ -205,6 +205,8 @@ pub struct OrderView {
     pub held_by: Option<JobId>,
     /// The earliest unfinished job with this ordering key.
     pub first: Option<JobId>,
+    /// The kind of the job `first`.
+    pub first_kind: Option<Name>,
     /// The number of unfinished jobs with this ordering key.
     pub jobs: u64,
 }

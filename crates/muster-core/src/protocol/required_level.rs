@@ -38,7 +38,10 @@ impl Command {
             Self::Once { command, .. } | Self::Audited { command, .. } => command.required_level(),
             Self::Enqueue(job) => job.required_level(),
             Self::EnqueueMany { jobs: all, .. } => jobs(all),
-            Self::Alert(_) => field(Feature::Alerts, "alert"),
+            Self::Alert(command) => match command.extended_field() {
+                Some(name) => field(Feature::ExtendedAlertRules, name),
+                None => field(Feature::Alerts, "alert"),
+            },
             Self::Audit(command) => match **command {
                 AuditCommand::Set(_) => in_apply(Feature::AuditLog),
                 AuditCommand::Note { .. } => None,

@@ -247,6 +247,7 @@ fn add_settings(bed: &mut Harness) {
         schedule: "".into(),
         grouping: AlertGrouping::Kind,
         notify: Vec::new(),
+        min_duration: 0,
     });
     accept(
         bed,

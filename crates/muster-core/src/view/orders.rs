@@ -29,10 +29,12 @@ impl Core {
     }
 
     fn order_view(&self, order: &Order) -> OrderView {
+        let first = order.line.first().map(|(_, _, job)| &self.jobs[job].spec);
         OrderView {
             key: order.key.clone(),
             held_by: order.held.map(|(job, _)| job),
-            first: order.line.first().map(|(_, _, job)| self.jobs[job].spec.id),
+            first: first.map(|spec| spec.id),
+            first_kind: first.map(|spec| spec.kind.clone()),
             jobs: order.line.len() as u64,
         }
     }

@@ -41,6 +41,20 @@ const CONDITIONS: Condition[] = [
     parse: (values) => ({ deadJobs: values.threshold, window: parseWindow(values) }),
   },
   {
+    key: 'expiredJobs',
+    label: 'Expired jobs',
+    describe: (rule) => `At least ${counted(rule.expiredJobs, 'expired job')} within ${span(windowOf(rule))}`,
+    fields: (rule) => [threshold('Expired jobs, at least', rule.expiredJobs ?? 1, 1), windowField(rule)],
+    parse: (values) => ({ expiredJobs: values.threshold, window: parseWindow(values) }),
+  },
+  {
+    key: 'blockedKeys',
+    label: 'Blocked ordering keys',
+    describe: (rule) => `Jobs wait behind a dead job in at least ${counted(rule.blockedKeys, 'ordering key')}`,
+    fields: (rule) => [threshold('Ordering keys with jobs behind a dead job, at least', rule.blockedKeys ?? 1, 1)],
+    parse: (values) => ({ blockedKeys: values.threshold }),
+  },
+  {
     key: 'latency',
     label: 'Queue latency',
     describe: (rule) => `A job has waited for more than ${span(millis(rule.latency))}`,
@@ -64,7 +78,7 @@ const CONDITIONS: Condition[] = [
   {
     key: 'schedule',
     label: 'Missed or failed schedule',
-    describe: (rule) => `${rule.schedule?.name ? `The schedule ${rule.schedule.name}` : 'A schedule'} misses a run, or its run fails`,
+    describe: (rule) => `${rule.schedule?.name ? `The schedule ${rule.schedule.name}` : 'A schedule'} misses a run, skips two in a row, or its run fails`,
     fields: (rule) => [{ name: 'schedule', label: 'Schedule', value: rule.schedule?.name, hint: 'Leave empty for all schedules.' }],
     parse: (values) => ({ schedule: { name: values.schedule?.trim() } }),
   },
@@ -72,7 +86,7 @@ const CONDITIONS: Condition[] = [
 
 const conditionOf = (rule: AlertRule): Condition | undefined => CONDITIONS.find(({ key }) => rule[key] !== undefined);
 
-export const describeCondition = (rule: AlertRule): string => conditionOf(rule)?.describe(rule) ?? '';
+export const describeCondition = (rule: AlertRule): string => `${conditionOf(rule)?.describe(rule) ?? ''}${rule.minDuration ? `, lasting ${span(millis(rule.minDuration))}` : ''}`;
 
 const GROUPINGS: [string, AlertGrouping][] = [['each kind', 'ALERT_GROUPING_KIND'], ['each queue', 'ALERT_GROUPING_QUEUE'], ['all selected jobs together', 'ALERT_GROUPING_TOTAL']];
 
@@ -88,6 +102,7 @@ const parseJobDestination = (text: string): AlertDestination => {
 
 const formFields = (condition: Condition, rule: AlertRule, webhooks: string[]): Field[] => [
   ...condition.fields(rule),
+  { name: 'minDuration', label: 'Minimum duration (seconds)', least: 0, most: 86_400, step: 'any', value: String(millis(rule.minDuration) / 1000), hint: 'The alert fires only after the condition has held for this long.' },
   ...(condition.key === 'schedule' ? [] : [
     { name: 'kind', label: 'Only this kind (optional)', value: rule.kind },
     { name: 'queue', label: 'Only this queue (optional)', value: rule.queue },
@@ -110,6 +125,7 @@ const formFields = (condition: Condition, rule: AlertRule, webhooks: string[]): 
 const parseRule = (condition: Condition, name: string, values: Values): AlertRule => ({
   name,
   ...condition.parse(values),
+  minDuration: Number(values.minDuration) ? `${Number(values.minDuration).toFixed(3)}s` : undefined,
   kind: values.kind?.trim(),
   queue: values.queue?.trim(),
   grouping: GROUPINGS.find(([label]) => label === values.grouping)?.[1],

@@ -542,11 +542,14 @@ export type AlertRule = {
   backlog?: string;
   noWorkers?: Duration;
   schedule?: ScheduleCondition;
+  expiredJobs?: string;
+  blockedKeys?: string;
   window?: Duration;
   queue?: string;
   kind?: string;
   grouping?: AlertGrouping;
   notify?: AlertDestination[];
+  minDuration?: Duration;
 };
 
 export type FailureRateCondition = {

@@ -207,8 +207,8 @@ scenario('an alert rule is created, fires, and is silenced, tested, edited and d
   assert.deepEqual(await barriers(s.page), []);
   await s.click('End silence');
   await s.click('Edit');
-  await s.submit('Save rule', { 'Waiting jobs above': '50' });
-  await s.see('tr', 'exceeds 50 jobs');
+  await s.submit('Save rule', { 'Waiting jobs above': '50', 'Minimum duration': '600' });
+  await s.see('tr', 'exceeds 50 jobs, lasting 10');
   const [status] = (await s.call<ListAlertsResponse>('AlertService/ListAlerts')).rules ?? [];
   assert.deepEqual([status?.rule.kind, status?.rule.notify, status?.silencedUntil], ['resize', [{ kind: 'page', queue: 'default' }], undefined]);
   await s.click('Test');

@@ -73,6 +73,7 @@ fn rule() -> AlertRule {
                 kind: "page".into(),
             },
         ],
+        min_duration: 0,
     }
 }
 
@@ -293,4 +294,31 @@ pub(crate) fn rollout_with_fallback() -> (Row, CommandBatch) {
             ..batch()
         },
     )
+}
+
+/// Returns alert rules with the conditions and fields that release 0.4 added, and the names of their fixtures.
+pub(crate) fn extended_alerts() -> [(&'static str, Row); 2] {
+    let row = |condition| {
+        Row::Alert(AlertRow {
+            tenant: TENANT,
+            rule: AlertRule {
+                condition,
+                min_duration: 120_000,
+                ..rule()
+            },
+            revision: 80,
+            firing: vec![FiringAlert {
+                subject: "welcome".into(),
+                since: NOW,
+                summary: "3 jobs".into(),
+                notified: Some(vec![AlertDestination::Webhook("old".into())]),
+            }],
+            silenced_until: 0,
+            silence_note: Name::default(),
+        })
+    };
+    [
+        ("row-alert-expired-2", row(AlertCondition::ExpiredJobs(3))),
+        ("row-alert-blocked-2", row(AlertCondition::BlockedKeys(3))),
+    ]
 }

@@ -125,7 +125,7 @@ export const AlertsPage = (): JSX.Element => {
                   ]}
                 />
               ) : (
-                <Empty title="No alert rules">A rule notifies you when jobs fail, wait too long or have no worker, or when a schedule misses a run.</Empty>
+                <Empty title="No alert rules">A rule notifies you when jobs fail, expire, wait too long or have no worker, or when a schedule misses a run.</Empty>
               )}
             </Card>
           </>

@@ -8,7 +8,7 @@ use muster_core::{
     ScheduleView, StatsRow, TickOutcome, Timestamp, instant_text,
 };
 
-/// The number and the longest wait of the available jobs of one queue and kind, for evaluating alert rules.
+/// The available and blocked jobs of one queue and kind, for evaluating alert rules.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Waiting {
     available: u64,
@@ -16,6 +16,8 @@ pub(super) struct Waiting {
     longest: Option<Millis>,
     /// The longest wait of a job that is not paused and that no worker accepts, except workers that are draining.
     longest_unserved: Option<Millis>,
+    /// The number of ordering keys in which the first job behind a dead job has this queue and kind.
+    pub(super) blocked_keys: u64,
 }
 
 impl Waiting {
@@ -28,11 +30,13 @@ impl Waiting {
             available: lane.available,
             longest,
             longest_unserved: longest.filter(|_| !lane.served || lane.draining),
+            blocked_keys: 0,
         }
     }
 
     pub(super) fn add(&mut self, other: &Self) {
         self.available += other.available;
+        self.blocked_keys += other.blocked_keys;
         self.longest = self.longest.max(other.longest);
         self.longest_unserved = self.longest_unserved.max(other.longest_unserved);
     }
@@ -44,7 +48,7 @@ pub(super) struct Observations {
     /// The current wall-clock time.
     pub(super) now: Timestamp,
     pub(super) minutes: Vec<StatsRow>,
-    /// The available jobs, by queue and kind.
+    /// The available and blocked jobs, by queue and kind.
     pub(super) waiting: BTreeMap<(Name, Name), Waiting>,
     /// The schedules whose latest run failed, or that recently missed a scheduled time.
     pub(super) schedules: Vec<ScheduleView>,
@@ -193,6 +197,17 @@ fn problem(rule: &AlertRule, scope: &str, counts: &Counts, waiting: &Waiting, is
             let jobs = if counts.dead == 1 { "job" } else { "jobs" };
             format!("{} {jobs}{scope} became dead in the last {window}.{cause}", counts.dead)
         }),
+        AlertCondition::ExpiredJobs(least) => (counts.expired >= least).then(|| {
+            let jobs = if counts.expired == 1 { "job" } else { "jobs" };
+            format!("{} {jobs}{scope} expired in the last {window}.", counts.expired)
+        }),
+        AlertCondition::BlockedKeys(least) => (waiting.blocked_keys >= least).then(|| {
+            let keys = if waiting.blocked_keys == 1 { "key" } else { "keys" };
+            format!(
+                "Jobs{scope} are waiting behind a dead job in {} ordering {keys}.",
+                waiting.blocked_keys
+            )
+        }),
         AlertCondition::Latency(most) => waiting.longest.filter(|wait| *wait > most).map(|wait| {
             format!(
                 "The oldest available job{scope} has waited for {}; the threshold is {}.",
@@ -217,14 +232,14 @@ fn problem(rule: &AlertRule, scope: &str, counts: &Counts, waiting: &Waiting, is
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use muster_core::{FiringAlert, Series, TenantId};
 
     use super::*;
 
     const NOW: Timestamp = 6_000_000;
 
-    fn row(condition: AlertCondition, grouping: AlertGrouping) -> AlertRow {
+    pub(in crate::leader::alerts) fn row(condition: AlertCondition, grouping: AlertGrouping) -> AlertRow {
         let none = Name::default;
         let rule = AlertRule {
             name: "rule".into(),
@@ -235,6 +250,7 @@ mod tests {
             schedule: none(),
             grouping,
             notify: Vec::new(),
+            min_duration: 0,
         };
         AlertRow {
             tenant: TenantId(1),
@@ -317,6 +333,7 @@ mod tests {
             available: 10,
             longest: Some(9_000),
             longest_unserved: Some(3_000),
+            blocked_keys: 2,
         };
         let seen = Observations {
             now: NOW,
@@ -327,5 +344,6 @@ mod tests {
         assert!(fires(AlertCondition::Backlog(9)) && !fires(AlertCondition::Backlog(10)));
         assert!(fires(AlertCondition::Latency(8_999)) && !fires(AlertCondition::Latency(9_000)));
         assert!(fires(AlertCondition::NoWorkers(2_999)) && !fires(AlertCondition::NoWorkers(3_000)));
+        assert!(fires(AlertCondition::BlockedKeys(2)) && !fires(AlertCondition::BlockedKeys(3)));
     }
 }

@@ -1,6 +1,7 @@
 //! Evaluates alert rules on the leader, and proposes the alerts that fire or resolve.
 
 mod conditions;
+mod pending;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,6 +14,7 @@ use muster_core::{
 use tokio::time::{Instant, Sleep};
 
 use self::conditions::{Observations, Waiting, schedule_problem};
+pub(crate) use self::pending::PendingAlerts;
 use super::runner::LeaderTask;
 use crate::api::Api;
 use crate::errors::Error;
@@ -24,6 +26,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of schedules examined per acquisition of the state lock.
 const SCHEDULES_PER_LOCK: usize = 200;
+/// The maximum number of blocked ordering keys examined per acquisition of the state lock.
+const KEYS_PER_LOCK: usize = 1_000;
 
 /// The leader's periodic task that evaluates the alert rules of all tenants.
 #[derive(Default)]
@@ -65,6 +69,12 @@ fn notification_routes(core: &Core, tenant: TenantId) -> BTreeSet<(Name, Name)> 
 
 impl Api {
     async fn evaluate_alerts(&self) -> Result<(), Error> {
+        let mut pending = self.pending_alerts().lock().await;
+        let term = self.raft().role().borrow().term();
+        pending.discard_outdated(term, |tenant, rule| {
+            self.raft()
+                .read(|core| core.alert_rules(tenant).any(|row| row.rule == *rule))
+        });
         let mut next = self.raft().read(|core| next_with_rules(core, TenantId(0)));
         if next.is_none() {
             return Ok(());
@@ -74,7 +84,7 @@ impl Api {
         let mut waiting: BTreeMap<TenantId, BTreeMap<(Name, Name), Waiting>> = BTreeMap::new();
         let now = self.raft().clock();
         let add = |lane: LaneLoad| {
-            if lane.available > 0 {
+            if lane.available > 0 || lane.delayed > 0 {
                 let own = Waiting::of(&lane, now);
                 waiting
                     .entry(lane.tenant)
@@ -86,14 +96,19 @@ impl Api {
         };
         self.visit_lanes(None, deadline, add).await?;
         while let Some(tenant) = next {
-            self.evaluate_tenant(tenant, waiting.remove(&tenant).unwrap_or_default())
+            self.evaluate_tenant(tenant, waiting.remove(&tenant).unwrap_or_default(), &mut pending)
                 .await?;
             next = self.raft().read(|core| next_with_rules(core, tenant));
         }
         Ok(())
     }
 
-    async fn evaluate_tenant(&self, tenant: TenantId, waiting: BTreeMap<(Name, Name), Waiting>) -> Result<(), Error> {
+    async fn evaluate_tenant(
+        &self,
+        tenant: TenantId,
+        waiting: BTreeMap<(Name, Name), Waiting>,
+        pending: &mut PendingAlerts,
+    ) -> Result<(), Error> {
         let (deadline, now) = (Instant::now() + TIMEOUT, self.now());
         let (rows, notifications) = self.raft().read(|core| {
             (
@@ -117,7 +132,7 @@ impl Api {
         if let Some(from) = earliest(|condition| {
             matches!(
                 condition,
-                AlertCondition::FailureRate { .. } | AlertCondition::DeadJobs(_)
+                AlertCondition::FailureRate { .. } | AlertCondition::DeadJobs(_) | AlertCondition::ExpiredJobs(_)
             )
         }) {
             let source = (StatsScope::Tenant(tenant), Resolution::Minute, from..now + 1);
@@ -126,9 +141,17 @@ impl Api {
         if let Some(from) = earliest(|condition| *condition == AlertCondition::Schedule) {
             seen.schedules = self.troubled_schedules(tenant, from).await;
         }
+        if rows
+            .iter()
+            .any(|row| matches!(row.rule.condition, AlertCondition::BlockedKeys(_)))
+        {
+            self.count_blocked_keys(tenant, &mut seen.waiting, deadline).await?;
+        }
         let name = Name::from(self.tenant_name(tenant));
         for row in &rows {
-            let changes = self.changes(&name, row, seen.problems(row))?;
+            let mut problems = seen.problems(row);
+            pending.withhold(row, now, &mut problems);
+            let changes = self.changes(&name, row, problems)?;
             if !changes.is_empty() {
                 let action = AlertAction::Transition {
                     revision: row.revision,
@@ -141,6 +164,33 @@ impl Api {
                 };
                 // A rejection means that the rule or its tenant has been deleted.
                 self.raft().propose(command.into(), deadline).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts, for each queue in `waiting`, the ordering keys whose jobs are waiting behind a dead job.
+    async fn count_blocked_keys(
+        &self,
+        tenant: TenantId,
+        waiting: &mut BTreeMap<(Name, Name), Waiting>,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let queues: BTreeSet<Name> = waiting.keys().map(|(queue, _)| queue.clone()).collect();
+        for queue in queues {
+            let mut position = Some(Name::default());
+            while let Some(after) = position {
+                if Instant::now() >= deadline {
+                    return Err(Error::DeadlinePassed("timed out counting blocked ordering keys"));
+                }
+                let page = self
+                    .raft()
+                    .read(|core| core.held_orders(tenant, &queue, &after, KEYS_PER_LOCK));
+                position = page.get(KEYS_PER_LOCK - 1).map(|last| last.key.clone());
+                for kind in page.into_iter().filter_map(|order| order.first_kind) {
+                    waiting.entry((queue.clone(), kind)).or_default().blocked_keys += 1;
+                }
+                tokio::task::yield_now().await;
             }
         }
         Ok(())

@@ -104,6 +104,8 @@ impl Notice<'_> {
             AlertCondition::Backlog(_) => "backlog",
             AlertCondition::NoWorkers(_) => "no_workers",
             AlertCondition::Schedule => "schedule",
+            AlertCondition::ExpiredJobs(_) => "expired_jobs",
+            AlertCondition::BlockedKeys(_) => "blocked_keys",
         };
         let per_schedule = rule.condition == AlertCondition::Schedule;
         let name = |is_subject: bool, selected: &str| {

@@ -1,6 +1,6 @@
 //! Validates alert rules, and converts them to protobuf.
 
-use muster_core::ranges::{ALERT_DESTINATIONS_MAX, ALERT_WINDOW, SPAN_MAX};
+use muster_core::ranges::{ALERT_DESTINATIONS_MAX, ALERT_MIN_DURATION_MAX, ALERT_WINDOW, SPAN_MAX};
 use muster_core::{AlertCondition, AlertDestination, AlertGrouping, AlertRule, Millis, Name};
 use muster_proto::v1;
 use muster_proto::v1::alert_rule::Condition;
@@ -20,6 +20,13 @@ fn name_or_all(field: &str, value: &str) -> Result<Name, Violation> {
     }
 }
 
+fn positive(field: &str, value: u64) -> Result<u64, Violation> {
+    if value == 0 {
+        return Err(Violation::new(Reason::OutOfRange, field, "0", "at least 1"));
+    }
+    Ok(value)
+}
+
 /// Validates an alert rule. `webhooks` are the names of the webhooks that its tenant may use. Field names in errors are
 /// relative to the rule.
 pub(super) fn validated(rule: v1::AlertRule, webhooks: &[Name]) -> Result<AlertRule, Violation> {
@@ -36,8 +43,9 @@ pub(super) fn validated(rule: v1::AlertRule, webhooks: &[Name]) -> Result<AlertR
                 MIN_ATTEMPTS_DEFAULT,
             )?,
         },
-        Some(Condition::DeadJobs(0)) => return Err(Violation::new(Reason::OutOfRange, "dead_jobs", "0", "at least 1")),
-        Some(Condition::DeadJobs(jobs)) => AlertCondition::DeadJobs(jobs),
+        Some(Condition::DeadJobs(jobs)) => AlertCondition::DeadJobs(positive("dead_jobs", jobs)?),
+        Some(Condition::ExpiredJobs(jobs)) => AlertCondition::ExpiredJobs(positive("expired_jobs", jobs)?),
+        Some(Condition::BlockedKeys(keys)) => AlertCondition::BlockedKeys(positive("blocked_keys", keys)?),
         Some(Condition::Latency(wait)) => AlertCondition::Latency(span("latency", wait)?),
         Some(Condition::Backlog(jobs)) => AlertCondition::Backlog(jobs),
         Some(Condition::NoWorkers(wait)) => AlertCondition::NoWorkers(span("no_workers", wait)?),
@@ -48,7 +56,7 @@ pub(super) fn validated(rule: v1::AlertRule, webhooks: &[Name]) -> Result<AlertR
         None => {
             return Err(validate::required(
                 "condition",
-                "failure_rate, dead_jobs, latency, backlog, no_workers or schedule",
+                "failure_rate, dead_jobs, expired_jobs, blocked_keys, latency, backlog, no_workers or schedule",
             ));
         }
     };
@@ -84,6 +92,7 @@ pub(super) fn validated(rule: v1::AlertRule, webhooks: &[Name]) -> Result<AlertR
         schedule,
         grouping,
         notify: notify.collect::<Result<_, _>>()?,
+        min_duration: validate::span("min_duration", rule.min_duration.as_ref(), 0, ALERT_MIN_DURATION_MAX, 0)?,
     })
 }
 
@@ -127,6 +136,8 @@ pub(super) fn rule_to_proto(rule: &AlertRule) -> v1::AlertRule {
             Condition::FailureRate(v1::FailureRateCondition { percent, min_attempts })
         }
         AlertCondition::DeadJobs(jobs) => Condition::DeadJobs(jobs),
+        AlertCondition::ExpiredJobs(jobs) => Condition::ExpiredJobs(jobs),
+        AlertCondition::BlockedKeys(keys) => Condition::BlockedKeys(keys),
         AlertCondition::Latency(wait) => Condition::Latency(convert::millis(wait)),
         AlertCondition::Backlog(jobs) => Condition::Backlog(jobs),
         AlertCondition::NoWorkers(wait) => Condition::NoWorkers(convert::millis(wait)),
@@ -158,5 +169,6 @@ pub(super) fn rule_to_proto(rule: &AlertRule) -> v1::AlertRule {
         kind: rule.kind.to_string(),
         grouping: grouping.into(),
         notify: notify.collect(),
+        min_duration: (rule.min_duration != 0).then(|| convert::millis(rule.min_duration)),
     }
 }

@@ -22,7 +22,7 @@ ALERT_GROUPING_QUEUE: AlertGrouping
 ALERT_GROUPING_TOTAL: AlertGrouping
 
 class AlertRule(_message.Message):
-    __slots__ = ("name", "failure_rate", "dead_jobs", "latency", "backlog", "no_workers", "schedule", "window", "queue", "kind", "grouping", "notify")
+    __slots__ = ("name", "failure_rate", "dead_jobs", "latency", "backlog", "no_workers", "schedule", "expired_jobs", "blocked_keys", "window", "queue", "kind", "grouping", "notify", "min_duration")
     NAME_FIELD_NUMBER: _ClassVar[int]
     FAILURE_RATE_FIELD_NUMBER: _ClassVar[int]
     DEAD_JOBS_FIELD_NUMBER: _ClassVar[int]
@@ -30,11 +30,14 @@ class AlertRule(_message.Message):
     BACKLOG_FIELD_NUMBER: _ClassVar[int]
     NO_WORKERS_FIELD_NUMBER: _ClassVar[int]
     SCHEDULE_FIELD_NUMBER: _ClassVar[int]
+    EXPIRED_JOBS_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_KEYS_FIELD_NUMBER: _ClassVar[int]
     WINDOW_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     GROUPING_FIELD_NUMBER: _ClassVar[int]
     NOTIFY_FIELD_NUMBER: _ClassVar[int]
+    MIN_DURATION_FIELD_NUMBER: _ClassVar[int]
     name: str
     failure_rate: FailureRateCondition
     dead_jobs: int
@@ -42,12 +45,15 @@ class AlertRule(_message.Message):
     backlog: int
     no_workers: _duration_pb2.Duration
     schedule: ScheduleCondition
+    expired_jobs: int
+    blocked_keys: int
     window: _duration_pb2.Duration
     queue: str
     kind: str
     grouping: AlertGrouping
     notify: _containers.RepeatedCompositeFieldContainer[AlertDestination]
-    def __init__(self, name: _Optional[str] = ..., failure_rate: _Optional[_Union[FailureRateCondition, _Mapping]] = ..., dead_jobs: _Optional[int] = ..., latency: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., backlog: _Optional[int] = ..., no_workers: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., schedule: _Optional[_Union[ScheduleCondition, _Mapping]] = ..., window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., grouping: _Optional[_Union[AlertGrouping, str]] = ..., notify: _Optional[_Iterable[_Union[AlertDestination, _Mapping]]] = ...) -> None: ...
+    min_duration: _duration_pb2.Duration
+    def __init__(self, name: _Optional[str] = ..., failure_rate: _Optional[_Union[FailureRateCondition, _Mapping]] = ..., dead_jobs: _Optional[int] = ..., latency: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., backlog: _Optional[int] = ..., no_workers: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., schedule: _Optional[_Union[ScheduleCondition, _Mapping]] = ..., expired_jobs: _Optional[int] = ..., blocked_keys: _Optional[int] = ..., window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., grouping: _Optional[_Union[AlertGrouping, str]] = ..., notify: _Optional[_Iterable[_Union[AlertDestination, _Mapping]]] = ..., min_duration: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class FailureRateCondition(_message.Message):
     __slots__ = ("percent", "min_attempts")

@@ -1,0 +1,105 @@
+//! Delays an alert until its condition has held for its rule's minimum duration.
+//!
+//! This state is not replicated, so a value that fluctuates around a threshold writes nothing to the log. A new leader
+//! starts the time again.
+
+use std::collections::BTreeMap;
+
+use muster_core::{AlertRow, AlertRule, Name, TenantId, Timestamp};
+
+/// The alerts whose condition holds but that are not firing yet.
+#[derive(Default)]
+pub(crate) struct PendingAlerts {
+    /// The Raft term in which this node observed the conditions.
+    term: u64,
+    rules: BTreeMap<(TenantId, Name), PendingRule>,
+}
+
+struct PendingRule {
+    rule: AlertRule,
+    /// The wall-clock time since which the condition has held, for each subject.
+    since: BTreeMap<Name, Timestamp>,
+}
+
+impl PendingAlerts {
+    /// Discards the observations of earlier terms, and those of rules for which `is_current` returns false.
+    pub(super) fn discard_outdated(&mut self, term: u64, is_current: impl Fn(TenantId, &AlertRule) -> bool) {
+        let is_same_term = std::mem::replace(&mut self.term, term) == term;
+        self.rules
+            .retain(|(tenant, _), pending| is_same_term && is_current(*tenant, &pending.rule));
+    }
+
+    /// Records a rule's current problems, and removes from `problems` the new ones that have not lasted for the rule's
+    /// minimum duration.
+    pub(super) fn withhold(&mut self, row: &AlertRow, now: Timestamp, problems: &mut BTreeMap<Name, String>) {
+        let duration = row.rule.min_duration;
+        if duration == 0 {
+            return;
+        }
+        let key = (row.tenant, row.rule.name.clone());
+        let earlier = self.rules.remove(&key).map(|pending| pending.since).unwrap_or_default();
+        let since: BTreeMap<Name, Timestamp> = problems
+            .keys()
+            .filter(|subject| row.firing.iter().all(|alert| alert.subject != **subject))
+            .map(|subject| (subject.clone(), earlier.get(subject).copied().unwrap_or(now)))
+            .collect();
+        problems.retain(|subject, _| since.get(subject).is_none_or(|start| start + duration <= now));
+        if !since.is_empty() {
+            let rule = row.rule.clone();
+            self.rules.insert(key, PendingRule { rule, since });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_core::{AlertCondition, AlertGrouping, FiringAlert};
+
+    use super::*;
+    use crate::leader::alerts::conditions::tests::row;
+
+    fn delayed_rule() -> AlertRow {
+        let mut row = row(AlertCondition::Backlog(0), AlertGrouping::Kind);
+        row.rule.min_duration = 100;
+        row
+    }
+
+    /// Reports a problem of the kind `mail`, and returns whether its alert may fire.
+    fn fires(pending: &mut PendingAlerts, row: &AlertRow, now: Timestamp) -> bool {
+        let mut problems = BTreeMap::from([(Name::from("mail"), String::new())]);
+        pending.withhold(row, now, &mut problems);
+        !problems.is_empty()
+    }
+
+    #[test]
+    fn interruption_restarts_the_minimum_duration() {
+        let (mut pending, row) = (PendingAlerts::default(), delayed_rule());
+        assert!(!fires(&mut pending, &row, 0));
+        pending.withhold(&row, 50, &mut BTreeMap::new());
+        assert!(!fires(&mut pending, &row, 100));
+        assert!(!fires(&mut pending, &row, 199));
+        assert!(fires(&mut pending, &row, 200));
+    }
+
+    #[test]
+    fn new_term_or_changed_rule_restarts_the_minimum_duration() {
+        for (term, is_current, expected) in [(0, true, true), (1, true, false), (0, false, false)] {
+            let (mut pending, row) = (PendingAlerts::default(), delayed_rule());
+            assert!(!fires(&mut pending, &row, 0));
+            pending.discard_outdated(term, |_, _| is_current);
+            assert_eq!(fires(&mut pending, &row, 100), expected);
+        }
+    }
+
+    #[test]
+    fn firing_alert_is_not_withheld_by_a_new_leader() {
+        let mut row = delayed_rule();
+        row.firing.push(FiringAlert {
+            subject: "mail".into(),
+            since: 0,
+            summary: "".into(),
+            notified: None,
+        });
+        assert!(fires(&mut PendingAlerts::default(), &row, 0));
+    }
+}
