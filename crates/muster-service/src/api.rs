@@ -47,6 +47,7 @@ struct Shared {
 }
 
 /// A weak reference to the API, which does not keep the node alive.
+#[derive(Debug)]
 pub(crate) struct WeakApi(Weak<Shared>);
 
 impl WeakApi {

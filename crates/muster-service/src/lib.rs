@@ -35,6 +35,7 @@ pub use crate::caller::peer::Peer;
 pub use crate::caller::tenant::TENANT_KEY;
 pub use crate::caller::{CallContext, Frames, ResponseStream};
 pub use crate::errors::{Code, DOMAIN, Error, Reason, StreamError, Violation};
+pub use crate::leader::AlertTrigger;
 pub use crate::options::ApiOptions;
 pub use crate::permits::{Permit, Permits};
 pub use crate::service::{CALLS, CallFuture, Method, Service};

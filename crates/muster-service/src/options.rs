@@ -7,6 +7,7 @@ use muster_object_storage::Payloads;
 use serde::Deserialize;
 
 use crate::caller::options::IdentityOptions;
+use crate::leader::AlertTrigger;
 use crate::services::alerts::Webhook;
 
 /// Options of the public API.
@@ -56,6 +57,9 @@ pub struct ApiOptions {
     /// The webhooks that alert rules can name. From the tables `[[server.webhook]]`.
     #[serde(skip)]
     pub webhooks: Vec<Webhook>,
+    /// Evaluates the alert rules on demand. Only a test server sets it.
+    #[serde(skip)]
+    pub alert_trigger: Option<AlertTrigger>,
 }
 
 impl Default for ApiOptions {
@@ -75,6 +79,7 @@ impl Default for ApiOptions {
             socket: None,
             payloads: None,
             webhooks: Vec::new(),
+            alert_trigger: None,
         }
     }
 }

@@ -62,7 +62,11 @@ impl Service {
             notes.clone(),
             stopping.clone(),
         )?;
+        let alert_trigger = options.alert_trigger.clone();
         let api = Api::new(node, backups, options, notes, stopping);
+        if let Some(trigger) = alert_trigger {
+            trigger.register(&api);
+        }
         leader::start(&api);
         Ok((Arc::new(Self { api, guard }), writer))
     }

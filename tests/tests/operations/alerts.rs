@@ -242,3 +242,29 @@ async fn rules_fire_for_expired_jobs_and_blocked_ordering_keys() {
     advance(&server, MINUTE).await;
     until_firing(&node, &["blocked refund", "expired remind"]).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn alerts_fire_and_resolve_during_a_jump_of_the_clock() {
+    let (server, node) = start().await;
+    set(&node, "brief", json!({ "backlog": 0, "minDuration": "300s" })).await;
+    set(&node, "expired", json!({ "expiredJobs": 1 })).await;
+    set(&node, "lasting", json!({ "backlog": 0, "minDuration": "900s" })).await;
+    node.enqueue([json!({ "kind": "report", "expiresIn": "600s" })]).await;
+    advance(&server, 60 * MINUTE).await;
+
+    // An alert's resolution becomes available only after its firing has been delivered.
+    let mut times = BTreeSet::new();
+    for job in [node.run("page", None).await, node.run("page", None).await].concat() {
+        let text = |field: &str| job["payload"]["json"][field].as_str().unwrap().to_owned();
+        times.insert(format!("{} {} {}", &text("at")[11..19], text("rule"), text("status")));
+    }
+    assert_eq!(
+        Vec::from_iter(times),
+        [
+            "00:05:00 brief firing",
+            "00:10:00 brief resolved",
+            "00:10:00 expired firing",
+            "00:16:00 expired resolved"
+        ]
+    );
+}

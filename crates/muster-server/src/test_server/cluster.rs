@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_core::{Command, LeaseCommand, LogIndex, Timestamp};
+use muster_core::{Command, LeaseCommand, LogIndex, NodeId, Timestamp};
 use muster_node::Node;
 use muster_raft::{HandOver, ManualClock};
+use muster_service::AlertTrigger;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -24,15 +25,17 @@ pub(super) struct Cluster {
     nodes: Vec<Node>,
     clock: ManualClock,
     pub(super) faults: Arc<Faults>,
+    alerts: AlertTrigger,
     operation: Mutex<()>,
 }
 
 impl Cluster {
-    pub(super) fn new(nodes: Vec<Node>, clock: ManualClock, faults: Arc<Faults>) -> Self {
+    pub(super) fn new(nodes: Vec<Node>, clock: ManualClock, faults: Arc<Faults>, alerts: AlertTrigger) -> Self {
         Self {
             nodes,
             clock,
             faults,
+            alerts,
             operation: Mutex::new(()),
         }
     }
@@ -63,13 +66,14 @@ impl Cluster {
         }))
     }
 
-    /// Waits until the cluster and its workers have done all work that is possible without advancing the clock. Returns
-    /// the time of the next timer.
+    /// Waits until the cluster and its workers have done all work that is possible without advancing the clock, and
+    /// evaluates the alert rules. Returns the time of the next timer or of the next possible change of an alert.
     pub(super) async fn drain(
         &self,
         settler: &mut Settler,
         deadline: Instant,
     ) -> Result<Option<Timestamp>, ControlError> {
+        let (mut is_evaluated, mut next_alert) = (false, None);
         loop {
             // The leader has applied every entry that any node has acknowledged.
             let (raft, now) = (self.leader(deadline).await?.raft(), self.now());
@@ -77,9 +81,16 @@ impl Cluster {
             applied.mark_unchanged();
             let (blocker, next) = raft.read(|core| (settler.blocker(core, now, &self.faults), next_timer(core, now)));
             let Some(blocker) = blocker else {
-                self.faults.forget_disconnections();
-                return Ok(next);
+                if is_evaluated {
+                    self.faults.forget_disconnections();
+                    return Ok(next.into_iter().chain(next_alert).min());
+                }
+                // An alert can enqueue notifications, so the pending work is checked again.
+                next_alert = self.evaluate_alerts(raft.node(), deadline).await?;
+                is_evaluated = true;
+                continue;
             };
+            is_evaluated = false;
             if Instant::now() >= deadline {
                 let time = format_time(now);
                 return Err(ControlError::Timeout(format!(
@@ -88,6 +99,15 @@ impl Cluster {
             }
             let _elapsed = tokio::time::timeout(POLL, applied.changed()).await;
         }
+    }
+
+    /// Evaluates the alert rules, and returns the next time at which the clock alone could change an alert.
+    async fn evaluate_alerts(&self, leader: NodeId, deadline: Instant) -> Result<Option<Timestamp>, ControlError> {
+        let delay = tokio::time::timeout_at(deadline, self.alerts.evaluate(leader))
+            .await
+            .map_err(|_| ControlError::Timeout("the alert rules to be evaluated".to_owned()))?
+            .map_err(|error| ControlError::Unavailable(error.to_string()))?;
+        Ok(delay.map(|delay| self.now() + delay.max(1)))
     }
 
     /// Moves the test clock from timer to timer until it reaches `target`, and waits for the resulting work at each

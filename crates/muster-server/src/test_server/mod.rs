@@ -21,6 +21,7 @@ use futures::future::{select_all, try_join_all};
 use muster_core::Timestamp;
 use muster_node::HandlerRegistry;
 use muster_raft::{ManualClock, TestHooks};
+use muster_service::AlertTrigger;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -91,12 +92,18 @@ async fn serve(args: &TestServerArgs, dir: &Path, stop: impl Future<Output = ()>
     };
     let listener = free_port(0, "control")?;
     let control = format!("http://{}", listener.local_addr().map_err(failed)?);
-    let started = tokio::time::timeout(START_TIMEOUT, start_nodes(args, dir, hooks)).await;
+    let alerts = AlertTrigger::default();
+    let started = tokio::time::timeout(START_TIMEOUT, start_nodes(args, dir, hooks, alerts.clone())).await;
     let (config, nodes) =
         started.map_err(|_| failed(format!("the cluster did not start within {START_TIMEOUT:?}")))??;
     // Dropping a node would write a final checkpoint into the removed directory.
     let nodes = &*nodes.leak();
-    let cluster = Cluster::new(nodes.iter().map(|node| node.node().clone()).collect(), clock, faults);
+    let cluster = Cluster::new(
+        nodes.iter().map(|node| node.node().clone()).collect(),
+        clock,
+        faults,
+        alerts,
+    );
 
     let addresses: Vec<_> = config.nodes.iter().map(|node| format!("http://{}", node.api)).collect();
     muster_print::line(json!({
@@ -122,6 +129,7 @@ async fn start_nodes(
     args: &TestServerArgs,
     dir: &Path,
     hooks: TestHooks,
+    alerts: AlertTrigger,
 ) -> Result<(ServerConfig, Vec<RunningNode>), Error> {
     // A test machine is often overloaded or short of disk space, and neither should reject a job.
     let mut text = "cluster = \"test\"\n[raft]\nlag_max = \"1m\"\n[store]\ndisk_reserve = \"0B\"\n".to_owned();
@@ -142,6 +150,7 @@ async fn start_nodes(
     }
     config.open_files = Some(muster_net::files::raise_limit() / NODES);
     config.api.watch_origins.clone_from(&args.watch_origins);
+    config.api.alert_trigger = Some(alerts);
     config.test_hooks = Some(hooks);
     let starting = config.nodes.iter().zip(listeners).map(|(node, (api, peer))| {
         let (config, node) = (config.clone(), node.clone());

@@ -10,6 +10,7 @@ use futures::future::OptionFuture;
 use muster_raft::Role;
 
 use self::alerts::AlertEvaluation;
+pub use self::alerts::AlertTrigger;
 pub(crate) use self::alerts::PendingAlerts;
 use self::history_quotas::HistoryQuotas;
 use self::payload_sweep::PayloadSweep;

@@ -176,6 +176,43 @@ impl Observations {
         });
         problems.collect()
     }
+
+    /// Returns the first future wall-clock time at which the rule's condition could change although no job does: a
+    /// wait exceeds the threshold, or an observation leaves the window.
+    pub(super) fn next_change(&self, rule: &AlertRule) -> Option<Timestamp> {
+        let is_future = |at: &Timestamp| *at > self.now;
+        let exceeds = |most: Millis, wait_of: fn(&Waiting) -> Option<Millis>| {
+            let selected = self
+                .waiting
+                .iter()
+                .filter(|((queue, kind), _)| rule.selects(queue, kind));
+            let waits = selected.filter_map(|(_, waiting)| wait_of(waiting));
+            waits
+                .map(|wait| (self.now + most + 1).saturating_sub(wait))
+                .filter(is_future)
+                .min()
+        };
+        match rule.condition {
+            AlertCondition::FailureRate { .. } | AlertCondition::DeadJobs(_) | AlertCondition::ExpiredJobs(_) => {
+                let is_active = |minute: &&StatsRow| minute.series.iter().any(|series| series.counts.activity() > 0);
+                let minutes = self.minutes.iter().filter(is_active);
+                minutes
+                    .map(|minute| minute.from + Resolution::Minute.step() + rule.window)
+                    .filter(is_future)
+                    .min()
+            }
+            AlertCondition::Latency(most) => exceeds(most, |waiting| waiting.longest),
+            AlertCondition::NoWorkers(most) => exceeds(most, |waiting| waiting.longest_unserved),
+            AlertCondition::Schedule => {
+                let records = self.schedules.iter().flat_map(|schedule| &schedule.ticks.records);
+                records
+                    .map(|record| record.at + rule.window + 1)
+                    .filter(is_future)
+                    .min()
+            }
+            AlertCondition::Backlog(_) | AlertCondition::BlockedKeys(_) => None,
+        }
+    }
 }
 
 fn problem(rule: &AlertRule, scope: &str, counts: &Counts, waiting: &Waiting, is_firing: bool) -> Option<String> {
@@ -345,5 +382,10 @@ pub(super) mod tests {
         assert!(fires(AlertCondition::Latency(8_999)) && !fires(AlertCondition::Latency(9_000)));
         assert!(fires(AlertCondition::NoWorkers(2_999)) && !fires(AlertCondition::NoWorkers(3_000)));
         assert!(fires(AlertCondition::BlockedKeys(2)) && !fires(AlertCondition::BlockedKeys(3)));
+
+        let next_change = |condition| seen.next_change(&row(condition, AlertGrouping::Queue).rule);
+        assert_eq!(next_change(AlertCondition::Latency(9_000)), Some(NOW + 1));
+        assert_eq!(next_change(AlertCondition::Latency(8_999)), None);
+        assert_eq!(next_change(AlertCondition::NoWorkers(9_000)), Some(NOW + 6_001));
     }
 }

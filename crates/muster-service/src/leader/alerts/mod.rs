@@ -2,6 +2,7 @@
 
 mod conditions;
 mod pending;
+mod trigger;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,6 +16,7 @@ use tokio::time::{Instant, Sleep};
 
 use self::conditions::{Observations, Waiting, schedule_problem};
 pub(crate) use self::pending::PendingAlerts;
+pub use self::trigger::AlertTrigger;
 use super::runner::LeaderTask;
 use crate::api::Api;
 use crate::errors::Error;
@@ -37,7 +39,7 @@ impl LeaderTask for AlertEvaluation {
     const FAILURE: &'static str = "could not evaluate the alert rules; retrying";
 
     async fn run_once(&mut self, api: &Api) -> Result<(), Error> {
-        api.evaluate_alerts().await
+        api.evaluate_alerts().await.map(drop)
     }
 
     fn pause(&self, elapsed: Duration) -> Sleep {
@@ -68,7 +70,9 @@ fn notification_routes(core: &Core, tenant: TenantId) -> BTreeSet<(Name, Name)> 
 }
 
 impl Api {
-    async fn evaluate_alerts(&self) -> Result<(), Error> {
+    /// Evaluates the rules of all tenants. Returns the first wall-clock time at which the passage of time alone could
+    /// change an alert.
+    async fn evaluate_alerts(&self) -> Result<Option<Timestamp>, Error> {
         let mut pending = self.pending_alerts().lock().await;
         let term = self.raft().role().borrow().term();
         pending.discard_outdated(term, |tenant, rule| {
@@ -77,7 +81,7 @@ impl Api {
         });
         let mut next = self.raft().read(|core| next_with_rules(core, TenantId(0)));
         if next.is_none() {
-            return Ok(());
+            return Ok(None);
         }
         let deadline = Instant::now() + TIMEOUT;
         self.linearize(deadline).await?;
@@ -95,20 +99,22 @@ impl Api {
             }
         };
         self.visit_lanes(None, deadline, add).await?;
+        let mut next_changes = Vec::new();
         while let Some(tenant) = next {
-            self.evaluate_tenant(tenant, waiting.remove(&tenant).unwrap_or_default(), &mut pending)
-                .await?;
+            let own = waiting.remove(&tenant).unwrap_or_default();
+            next_changes.extend(self.evaluate_tenant(tenant, own, &mut pending).await?);
             next = self.raft().read(|core| next_with_rules(core, tenant));
         }
-        Ok(())
+        Ok(next_changes.into_iter().min())
     }
 
+    /// Evaluates the rules of one tenant. The result is as for [`Self::evaluate_alerts`].
     async fn evaluate_tenant(
         &self,
         tenant: TenantId,
         waiting: BTreeMap<(Name, Name), Waiting>,
         pending: &mut PendingAlerts,
-    ) -> Result<(), Error> {
+    ) -> Result<Option<Timestamp>, Error> {
         let (deadline, now) = (Instant::now() + TIMEOUT, self.now());
         let (rows, notifications) = self.raft().read(|core| {
             (
@@ -166,7 +172,12 @@ impl Api {
                 self.raft().propose(command.into(), deadline).await?;
             }
         }
-        Ok(())
+        let offset = self.raft().clock_offset();
+        let next_changes = rows.iter().flat_map(|row| {
+            let silence_end = Some(row.silenced_until.saturating_add_signed(offset)).filter(|at| *at > now);
+            [seen.next_change(&row.rule), pending.next_due(row, now), silence_end]
+        });
+        Ok(next_changes.flatten().min())
     }
 
     /// Counts, for each queue in `waiting`, the ordering keys whose jobs are waiting behind a dead job.

@@ -49,6 +49,13 @@ impl PendingAlerts {
             self.rules.insert(key, PendingRule { rule, since });
         }
     }
+
+    /// Returns the first time after `now` at which one of a rule's pending alerts reaches the minimum duration.
+    pub(super) fn next_due(&self, row: &AlertRow, now: Timestamp) -> Option<Timestamp> {
+        let pending = self.rules.get(&(row.tenant, row.rule.name.clone()))?;
+        let due = pending.since.values().map(|start| start + row.rule.min_duration);
+        due.filter(|at| *at > now).min()
+    }
 }
 
 #[cfg(test)]
@@ -78,6 +85,7 @@ mod tests {
         pending.withhold(&row, 50, &mut BTreeMap::new());
         assert!(!fires(&mut pending, &row, 100));
         assert!(!fires(&mut pending, &row, 199));
+        assert_eq!(pending.next_due(&row, 199), Some(200));
         assert!(fires(&mut pending, &row, 200));
     }
 
