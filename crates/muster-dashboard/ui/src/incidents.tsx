@@ -10,7 +10,7 @@ import { failingBuilds } from './rollout-status';
 import { tenant } from './route';
 import { queryStats } from './statistics';
 import { formatTime } from './time';
-import type { Activity, AlertRuleStatus, Explanation, ListAlertsResponse, QueryStatsRequest, RecentFailure, Schedule, StatsGroup } from './types';
+import type { Activity, AlertRule, AlertRuleStatus, DeadGroup, Explanation, ListAlertsResponse, QueryStatsRequest, RecentFailure, Schedule, StatsGroup } from './types';
 
 export interface Incident {
   id: string;
@@ -19,13 +19,24 @@ export interface Incident {
   more: ComponentChildren;
   /** The buttons. */
   children: ComponentChildren;
+  /** Identifies the underlying problem, which other entries may also describe. See `topic`. */
+  topic?: string;
+  /** The line that replaces this incident in another entry about the same problem. */
+  note?: ComponentChildren;
 }
+
+/** Identifies a problem of a kind or schedule. */
+export const topic = (problem: 'failing' | 'expiring' | 'unserved' | 'schedule', owner: string | undefined, name: string | undefined): string => `${problem} ${owner} ${name}`;
 
 /** A kind is failing if at least this share of its recent attempts failed. */
 const FAILING_RATE = 0.1;
 /** A kind whose last failure is older than this is no longer reported. */
 const FAILURE_MAX_AGE = 15 * 60_000;
 const MAX_ERROR_LENGTH = 200;
+
+/** Dead jobs count as the same problem as their kind's current failures only if one of them died recently. */
+export const deadTopic = ({ kind, lastAt }: DeadGroup): string | undefined =>
+  Date.now() - Date.parse(lastAt ?? '') <= FAILURE_MAX_AGE ? topic('failing', tenant.value, kind) : undefined;
 
 const inTenant = (owner: string | undefined): ComponentChildren => owner !== tenant.value && <> in tenant <b>{owner}</b></>;
 
@@ -42,6 +53,13 @@ const LatestError = ({ owner, of }: { owner?: string; of?: RecentFailure }): JSX
 const failingKind = ({ tenant: owner, kind, lastFailure, failingSince, total }: StatsGroup, activity: Activity | undefined, period: string): Incident => ({
   id: `failing ${owner} ${kind}`,
   label: 'failing',
+  topic: topic('failing', owner, kind),
+  note: (
+    <>
+      {percent(number(activity?.failureRate))} of the attempts of <To page="kind" query={{ name: kind, tenant: owner }} class="inline">{kind}</To> failed in the last {period}.
+      {' '}<To page="job" query={{ id: lastFailure?.jobId, tenant: owner }} class="inline">Latest failure</To>: <LatestError owner={owner} of={lastFailure} />
+    </>
+  ),
   title: <><b>{percent(number(activity?.failureRate))}</b> of the attempts of <b>{kind}</b>{inTenant(owner)} are failing: <LatestError owner={owner} of={lastFailure} /></>,
   more: `${count(activity?.failed)} of ${counted(finishedAttempts(activity), 'attempt')} failed in the last ${period}. Failing ${failingSince === total?.from ? 'for an hour or more' : `since ${formatTime(failingSince, 'minute')}`}`,
   children: (
@@ -55,6 +73,7 @@ const failingKind = ({ tenant: owner, kind, lastFailure, failingSince, total }: 
 const expiringKind = ({ tenant: owner, kind, total, depth }: StatsGroup): Incident => ({
   id: `expiring ${owner} ${kind}`,
   label: 'expiring',
+  topic: topic('expiring', owner, kind),
   title: <><b>{counted(total?.expired, 'job')}</b> of kind <b>{kind}</b>{inTenant(owner)} expired in the last hour</>,
   more: depth?.oldestWait ? `${counted(depth.available, 'job')} waiting now, the oldest for ${span(millis(depth.oldestWait))}` : 'No jobs of this kind are waiting now',
   children: <To page="jobs" query={{ kind, state: 'expired', tenant: owner }} class="button">View jobs</To>,
@@ -65,10 +84,21 @@ export const AlertSummary = ({ text = '', owner }: { text?: string; owner: strin
   <span>{text.split(/([0-9a-f]{8}(?:-[0-9a-f]{4}){4}[0-9a-f]{8})/).map((part) => (isId(part) ? <To page="job" query={{ id: part, tenant: owner }} class="id inline">…{part.slice(-6)}</To> : part))}</span>
 );
 
+const alertTopic = (owner: string, rule: AlertRule, subject: string | undefined): string | undefined => {
+  if (rule.schedule) return topic('schedule', owner, subject);
+  const kind = rule.grouping === 'ALERT_GROUPING_KIND' ? subject : rule.kind;
+  if (!kind) return undefined;
+  if (rule.failureRate || rule.deadJobs) return topic('failing', owner, kind);
+  if (rule.expiredJobs) return topic('expiring', owner, kind);
+  return rule.noWorkers ? topic('unserved', owner, kind) : undefined;
+};
+
 const firingAlerts = ({ tenant: owner, rule, firing = [] }: AlertRuleStatus): Incident[] =>
   firing.map(({ subject, since, summary }) => ({
     id: `alert ${owner} ${rule.name} ${subject}`,
     label: 'alert',
+    topic: alertTopic(owner, rule, subject),
+    note: <>Alert <To page="alerts" query={{ tenant: owner }} class="inline">{rule.name}</To> has been firing since {formatTime(since, 'minute')}</>,
     title: <>Alert <b>{rule.name}</b>{inTenant(owner)} fired {ago(since)}: <AlertSummary text={summary} owner={owner} /></>,
     more: `Firing since ${formatTime(since)}. The figures are from that time`,
     children: <To page="alerts" query={{ tenant: owner }} class="button">View alert</To>,
@@ -79,6 +109,7 @@ const failingSchedules = ({ name, paused, lastRun }: Schedule): Incident[] => {
   return [{
     id: `schedule ${name}`,
     label: 'schedule',
+    topic: topic('schedule', tenant.value, name),
     title: <>The last run of the schedule <b>{name}</b> {plain(lastRun.state) === 'dead' ? 'failed' : 'expired'}</>,
     more: `At ${formatTime(lastRun.at)} (${ago(lastRun.at)})`,
     children: <To page="schedule" query={{ name }} class="button">View schedule</To>,
@@ -111,4 +142,23 @@ export const useIncidents = (schedules: Schedule[] = []): { lists: Incident[][];
   const { value, error } = useLive('incidents', findIncidents, { pause: 5000 });
   const { alerts = [], failing = [], builds = [], expiring = [] } = value ?? {};
   return { lists: [alerts, failing, builds, schedules.flatMap(failingSchedules), expiring], known: Boolean(value), error };
+};
+
+/**
+ * Lists each problem once: an incident becomes a note if a visible entry further down has the same topic. `others` are
+ * the topics of the visible entries after the lists, and `visible` is the number of entries shown per list.
+ */
+export const mergeIncidents = (lists: Incident[][], others: (string | undefined)[], visible: number): { lists: Incident[][]; notes: Map<string | undefined, ComponentChildren[]> } => {
+  const notes = new Map<string | undefined, ComponentChildren[]>();
+  const show = (topics: (string | undefined)[]): void => topics.forEach((key) => key && !notes.has(key) && notes.set(key, []));
+  const merged: Incident[][] = [];
+  show(others);
+  for (let at = lists.length - 1; at >= 0; at -= 1) {
+    const all = lists[at] ?? [];
+    const separate = all.filter((incident) => !notes.has(incident.topic));
+    for (const incident of all) notes.get(incident.topic)?.push(incident.note);
+    show(separate.slice(0, visible).map((incident) => incident.topic));
+    merged.unshift(separate);
+  }
+  return { lists: merged, notes };
 };

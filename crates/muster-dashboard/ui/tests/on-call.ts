@@ -219,6 +219,16 @@ scenario('an alert rule is created, fires, and is silenced, tested, edited and d
   await s.see('.state', 'No alert rules');
 });
 
+scenario('the overview lists dead jobs, their failing kind and their alert as one problem', 'merged', async (s) => {
+  await s.call('AlertService/SetAlertRule', { rule: { name: 'deaths', deadJobs: '1' } });
+  await s.enqueue({ kind: 'charge', maxAttempts: 1 });
+  await s.work('charge', failed('card declined'));
+  await s.visit('');
+  await s.see('.attention li', '1 dead', '100% of the attempts of charge', 'Alert deaths has been firing since');
+  assert.equal(await s.page.locator('.attention li', { hasText: 'Alert deaths' }).count(), 1);
+  assert.deepEqual(await barriers(s.page), []);
+});
+
 scenario('a redrive covers only the jobs that were counted in the time range', 'redrive', async (s) => {
   const addDeadJob = async (): Promise<string> => {
     const id = await s.enqueue({ kind: 'sync', maxAttempts: 1 });

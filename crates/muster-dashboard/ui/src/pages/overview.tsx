@@ -11,7 +11,7 @@ import { lack, Why } from '../explain';
 import { ago, count, counted, failure, millis, number, percent, span } from '../format';
 import { gather } from '../gather';
 import { faults } from '../health';
-import { useIncidents } from '../incidents';
+import { deadTopic, mergeIncidents, topic, useIncidents } from '../incidents';
 import { useLive } from '../live';
 import { Act, Bar, Card, Choice, Empty, Pill, Problem, Shown, Table, Title, To } from '../parts';
 import { PausedBy } from '../pauses';
@@ -28,7 +28,7 @@ const SLOW = 100;
 /** Letters of an error in a line. */
 const ERROR = 200;
 
-const Line = ({ bad, label, title, more, children }: { bad?: boolean; label: string; title: ComponentChildren; more?: ComponentChildren; children?: ComponentChildren }) => (
+const Line = ({ bad, label, title, more, notes, children }: { bad?: boolean; label: string; title: ComponentChildren; more?: ComponentChildren; notes?: ComponentChildren[]; children?: ComponentChildren }) => (
   <li>
     <span>
       <Pill tone={bad ? 'bad' : 'warn'}>{label}</Pill>
@@ -36,6 +36,7 @@ const Line = ({ bad, label, title, more, children }: { bad?: boolean; label: str
     <div>
       {title}
       {more && <small>{more}</small>}
+      {notes?.map((note) => <small>{note}</small>)}
     </div>
     <div class="buttons">{children}</div>
   </li>
@@ -51,6 +52,11 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
   const incidents = useIncidents(schedules.value?.schedules);
   const died = dead.value?.groups ?? [];
   const lost = stuck.value?.groups ?? [];
+  const deadTopics = died.slice(0, most).map(deadTopic);
+  const lostTopics = lost.slice(0, most).map(({ kind }) => topic('unserved', tenant.value, kind));
+  const { lists, notes } = mergeIncidents(incidents.lists, [...deadTopics, ...lostTopics], most);
+  // A kind can have several entries, of which only the first shows the notes.
+  const notesAt = (topics: (string | undefined)[], at: number) => (topics.indexOf(topics[at]) === at ? notes.get(topics[at]) : undefined);
   const paused = [
     ...(queues ?? []).filter((queue) => queue.paused).map((queue) => ({ what: 'queue' as const, ...queue })),
     ...(kinds ?? []).filter((kind) => kind.paused).map((kind) => ({ what: 'kind' as const, ...kind })),
@@ -59,7 +65,7 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
   const wrong = faults(status.value);
   const stopped = own?.suspended !== undefined && own;
   const troubles = others.value ?? [];
-  const total = incidents.lists.flat().length + wrong.length + (stopped ? 1 : 0) + died.length + lost.length + paused.length + Math.sign(slow.length) + troubles.length;
+  const total = lists.flat().length + wrong.length + (stopped ? 1 : 0) + died.length + lost.length + paused.length + Math.sign(slow.length) + troubles.length;
   const known = dead.value && stuck.value && queues && kinds && own && others.value && incidents.known;
   const error = dead.error ?? stuck.error ?? others.error ?? incidents.error;
   return (
@@ -75,23 +81,25 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
             {may('MANAGE_TENANTS') && <Act run={() => resumeTenant(stopped.name)}>Resume</Act>}
           </Line>
         )}
-        {incidents.lists.flatMap((list) => list.slice(0, most)).map(({ id, ...line }) => <Line key={id} bad {...line} />)}
-        {died.slice(0, most).map((group) => (
+        {lists.flatMap((list) => list.slice(0, most)).map(({ id, ...line }) => <Line key={id} bad notes={notes.get(line.topic)} {...line} />)}
+        {died.slice(0, most).map((group, at) => (
           <Line
             key={group.id}
             bad
             label={`${count(group.jobs)} dead`}
             title={<><b>{group.kind}</b> failed: <code class="text">{failure(group.error).slice(0, ERROR) || 'No error reported'}</code></>}
             more={`First seen ${ago(group.firstAt)}, last seen ${ago(group.lastAt)}`}
+            notes={notesAt(deadTopics, at)}
           >
             <To page="dead" query={{ group: group.id }} class="button">View {number(group.jobs) === 1 ? 'job' : 'jobs'}</To>
             {may('OPERATE') && <Act run={() => redriveGroup(group)}>Redrive</Act>}
           </Line>
         ))}
-        {lost.slice(0, most).map((group) => (
+        {lost.slice(0, most).map((group, at) => (
           <Line
             key={JSON.stringify([group.queue, group.kind, group.schemaVersion, group.requiredLabels, group.slots])}
             label="no worker"
+            notes={notesAt(lostTopics, at)}
             title={<><b>{counted(group.jobs, 'job')}</b> of kind <b>{group.kind}</b> cannot start: {group.routing?.reason ?? lack(group.workers, group)}</>}
             more={<>The oldest job in queue {group.queue} has been waiting for {span(millis(group.oldestWait))}{group.routing && <>. <Remedy of={group.routing} /></>}</>}
           >
@@ -120,7 +128,7 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
           </Line>
         ))}
       </ul>
-      {[...incidents.lists, died, lost, paused, troubles].some((lines) => lines.length > most) && (
+      {[...lists, died, lost, paused, troubles].some((lines) => lines.length > most) && (
         <div class="foot">
           <button type="button" onClick={() => setMost(most + 100)}>Show more ({count(total)} in total)</button>
         </div>
