@@ -2,7 +2,8 @@
 //! checked.
 
 use muster_core::{
-    Backoff, JobState, Keep, LimitLevel, LimitRule, LimitSelector, Name, Origin, Parent, Priority, Quota, WorkerClass,
+    Backoff, JobState, Keep, LimitLevel, LimitRule, LimitSelector, Name, Need, Origin, Parent, Priority, Quota,
+    WorkerClass,
 };
 use serde::{Deserialize, Serialize};
 
@@ -271,6 +272,11 @@ pub enum Effect {
     },
     /// The batch of jobs with this id changed.
     Batch(Id, Box<BatchEffect>),
+    /// A workflow was cancelled. Precedes the effects on its jobs.
+    WorkflowCancelled {
+        /// The id of the cancelled workflow.
+        workflow: Id,
+    },
     /// A rule that creates jobs from published events was set or deleted.
     EventRule {
         /// The tenant that owns the rule.
@@ -537,6 +543,14 @@ pub struct AcceptedJob {
     /// Uncommon properties of the job, such as a cancellation callback, a large payload or a replay.
     #[serde(default, skip_serializing_if = "Extras::is_empty")]
     pub extras: Extras,
+}
+
+impl AcceptedJob {
+    /// Returns [`Need::AnyFailed`] or [`Need::Finally`] if the job is a workflow step with that condition.
+    pub fn condition(&self) -> Option<Need> {
+        let need = self.member.as_ref()?.parents.first()?.need;
+        matches!(need, Need::AnyFailed | Need::Finally).then_some(need)
+    }
 }
 
 /// Uncommon properties of an accepted job, such as a cancellation callback, a large payload or a replay.

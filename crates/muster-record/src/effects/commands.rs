@@ -3,6 +3,7 @@
 use muster_core::{
     AttemptEnd, AttemptOutcome, AttemptReport, Command, HistoryCommand, JobSpec, JobState, LeaseCommand, Name,
     NoteReply, OperateCommand, OptionSet, Origin, Refusal, Reply, ReportReply, Start, TenantSettings, Timestamp,
+    WorkflowCommand,
 };
 
 use crate::{
@@ -149,6 +150,11 @@ pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, comman
         }
         (Command::Rollout(command), Reply::Done) => effects.push(rollouts_and_alerts::rollout(command)),
         (Command::Batch(command), Reply::Done) => effects.extend(batches_and_events::batch_command_effect(command)),
+        (Command::Workflow(command), Reply::WorkflowCancelled { .. }) => {
+            if let WorkflowCommand::Cancel { id, .. } = **command {
+                effects.push(Effect::WorkflowCancelled { workflow: id.into() });
+            }
+        }
         (Command::Event(command), _) => effects.extend(batches_and_events::event_command_effect(command, reply)),
         (Command::SetDefaults(command), Reply::DefaultsSet(defaults)) => {
             effects.push(Effect::Defaults(Box::new(Defaults {

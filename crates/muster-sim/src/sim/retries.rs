@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use muster_core::{
-    Command, DeadCommand, EndCounts, JobFilter, JobId, JobRow, JobSpec, JobState, LEVEL_MAX, LogIndex, Name, ParentEnd,
-    ParentRow, Redrive, RedriveRow, RedriveStep, Timestamp, WorkflowCommand, WorkflowRetry,
+    Command, DeadCommand, EndCounts, JobFilter, JobId, JobRow, JobSpec, JobState, LEVEL_MAX, LogIndex, Name, Need,
+    ParentEnd, ParentRow, Redrive, RedriveRow, RedriveStep, Timestamp, WorkflowCommand, WorkflowRetry,
 };
 
 use crate::history::Operation;
@@ -190,7 +190,8 @@ impl World<'_> {
             let member = step.spec.member()?;
             let parents = || member.parents.iter().map(|edge| (edge.position as usize, edge.need));
             let follows = parents().any(|(parent, _)| again[parent]);
-            let skipped = parents().any(|(parent, need)| !again[parent] && !need.is_met_by(steps[parent].state));
+            let skipped = parents().any(|(parent, need)| !again[parent] && !need.is_met_by(steps[parent].state))
+                || (!follows && member.condition() == Some(Need::AnyFailed));
             let failed = step.state != JobState::Succeeded;
             again.push(!skipped && (follows || failed));
             if !again[position] {

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 
 use crate::facts::{Facts, Fast};
-use crate::history::{AcceptedJob, Backoff, BatchEffect, Effect, How, Id, JobState, OnConflict, Origin, RolloutChange};
+use crate::history::{
+    AcceptedJob, Backoff, BatchEffect, Effect, How, Id, JobState, Need, OnConflict, Origin, RolloutChange,
+};
 
 /// The number of times that each product feature, by name, took effect in a test run.
 pub type Coverage = BTreeMap<&'static str, u64>;
@@ -73,6 +75,7 @@ const EFFECTS: &[(&str, Caused)] = &[
 /// The features whose test coverage is counted each time that a job that uses them starts, each with a predicate that
 /// recognises such a job.
 const STARTS: &[(&str, Uses)] = &[
+    ("any-failed step", |job| job.condition() == Some(Need::AnyFailed)),
     ("batch retry", |job| job.extras.retry != 0 && job.batch.is_some()),
     ("child job", |job| job.origin == Origin::Parent),
     ("defaults", |job| {
@@ -81,6 +84,7 @@ const STARTS: &[(&str, Uses)] = &[
     ("delay", |job| job.state == JobState::Scheduled),
     ("event rule", |job| job.origin == Origin::Event),
     ("event wait", |job| job.wait.is_some()),
+    ("finally step", |job| job.condition() == Some(Need::Finally)),
     ("group redrive", |job| {
         job.extras.retry != 0 && job.redrives.is_some() && job.batch.is_none() && job.member.is_none()
     }),

@@ -175,21 +175,36 @@ fn debug_kind(load: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Action
 
 fn run_workflow(load: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Action> {
     let id = new_id(load.now, rng);
-    let steps = (0..rng.between(2, 7) as u32).map(|position| step(load, &tenant, id, position, rng));
+    let mut conditions = vec![None; rng.between(2, 7) as usize];
+    conditions.extend(
+        [Need::AnyFailed, Need::Finally]
+            .into_iter()
+            .filter(|_| rng.percent(30))
+            .map(Some),
+    );
+    let steps = (0..)
+        .zip(conditions)
+        .map(|(position, condition)| step(load, &tenant, id, position, condition, rng));
     let steps = steps.collect();
     load.workflows.push(id, tenant.clone());
     Some(Action::RunWorkflow(Target { tenant, id }, steps))
 }
 
-fn step(load: &mut Workload, tenant: &Name, workflow: JobId, position: u32, rng: &mut Rng) -> JobSpec {
+/// Generates a workflow step. A step with a `condition` depends on all earlier steps, as it does in the API.
+fn step(
+    load: &mut Workload,
+    tenant: &Name,
+    workflow: JobId,
+    position: u32,
+    condition: Option<Need>,
+    rng: &mut Rng,
+) -> JobSpec {
     let mut spec = load.profile.job(tenant, load.now, rng);
     spec.id = workflow.member(position);
     load.remember(spec.id, tenant.clone());
     let parent = |position| {
-        rng.percent(50).then(|| Parent {
-            position,
-            need: rng.pick(&NEEDS),
-        })
+        let need = condition.or_else(|| rng.percent(50).then(|| rng.pick(&NEEDS)))?;
+        Some(Parent { position, need })
     };
     let parents: Vec<Parent> = (0..position).filter_map(parent).collect();
     if !parents.is_empty() {

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use muster_client::{
     Backoff, Batch, Enqueue, Error, Event, JobDefaults, JobId, JobOption, Limit, LimitLevel, LimitSelector, Need,
     NewJob, OnConflict, OrderingPolicy, Priority, PriorityOrder, RateLimit, RawJob, TenantChange, UniqueUntil, WaitFor,
-    Workflow,
+    Workflow, WorkflowCondition,
 };
 use muster_core::{JobSpec, Occasion, OptionSet, Start, Until};
 use muster_sim::history::{Id, digest};
@@ -175,12 +175,15 @@ pub(super) fn workflow(id: muster_core::JobId, steps: &[JobSpec]) -> Result<Work
     for (position, spec) in steps.iter().enumerate() {
         workflow = workflow.raw(&format!("step-{position}"), raw_job(spec), options(spec))?;
         for parent in spec.member().iter().flat_map(|member| &member.parents) {
-            let need = match parent.need {
-                muster_core::Need::Succeeded => Need::Succeeded,
-                muster_core::Need::Failed => Need::Failed,
-                _ => Need::Ended,
+            let name = format!("step-{}", parent.position);
+            workflow = match parent.need {
+                muster_core::Need::Succeeded => workflow.after(name, Need::Succeeded),
+                muster_core::Need::Failed => workflow.after(name, Need::Failed),
+                muster_core::Need::Ended => workflow.after(name, Need::Ended),
+                // The API derives the dependencies of these steps from their condition.
+                muster_core::Need::AnyFailed => workflow.when(WorkflowCondition::AnyFailed),
+                muster_core::Need::Finally => workflow.when(WorkflowCondition::Finally),
             };
-            workflow = workflow.after(format!("step-{}", parent.position), need);
         }
     }
     Ok(workflow)
