@@ -182,6 +182,8 @@ pub enum OperationKind {
     SetPriority,
     /// Creates a tenant or changes its settings.
     SetTenant,
+    /// Suspends or resumes a tenant.
+    SetSuspended,
     /// Sets a limit rule.
     SetLimit,
     /// Deletes a limit rule.

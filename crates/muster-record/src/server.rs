@@ -165,6 +165,13 @@ pub enum Effect {
         /// Whether the kind is now paused.
         paused: bool,
     },
+    /// A tenant was suspended or resumed.
+    Suspended {
+        /// The tenant that was suspended or resumed.
+        tenant: Name,
+        /// Whether the tenant is now suspended.
+        suspended: bool,
+    },
     /// A live job's priority was changed.
     Prioritised {
         /// The id of the job whose priority was changed.

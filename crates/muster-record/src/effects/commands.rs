@@ -2,8 +2,8 @@
 
 use muster_core::{
     AttemptEnd, AttemptOutcome, AttemptReport, Command, HistoryCommand, JobSpec, JobState, LeaseCommand, Name,
-    NoteReply, OperateCommand, OptionSet, Origin, Refusal, Reply, ReportReply, Start, TenantSettings, Timestamp,
-    WorkflowCommand,
+    NoteReply, OperateCommand, OptionSet, Origin, Refusal, Reply, ReportReply, Start, TenancyCommand, TenantSettings,
+    Timestamp, WorkflowCommand,
 };
 
 use crate::{
@@ -114,6 +114,14 @@ pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, comman
             kind: kind.clone(),
             paused: *paused,
         }),
+        (Command::Tenancy(command), Reply::Done) => {
+            if let TenancyCommand::Suspend { name, .. } | TenancyCommand::Resume { name } = &**command {
+                effects.push(Effect::Suspended {
+                    tenant: name.clone(),
+                    suspended: matches!(**command, TenancyCommand::Suspend { .. }),
+                });
+            }
+        }
         (Command::OpenSession(spec), Reply::Done) => session_opened(effects, spec),
         (Command::QuietSession { session }, Reply::Done) => effects.push(Effect::SessionQuiet {
             session: (*session).into(),

@@ -1,11 +1,14 @@
 //! I23: no job starts while its queue or kind is paused. Checked at every job start in the log, and from the clients'
 //! view by comparing fencing tokens with the log indexes of the pause and resume.
+//!
+//! A suspended tenant starts no job either, and accepts only the jobs that the cluster has promised to enqueue. Checked
+//! against the log.
 
 use std::collections::{HashMap, HashSet};
 
 use crate::check::Findings;
 use crate::facts::{Call, End, Facts, Fast, Line, NameNo};
-use crate::history::{Effect, Id, Micros, Name};
+use crate::history::{Effect, Id, Micros, Name, Origin};
 
 /// The target of a pause: whether it is a kind rather than a queue, its tenant and its name.
 type PauseTarget = (bool, Name, Name);
@@ -13,6 +16,7 @@ type PauseTarget = (bool, Name, Name);
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     check_externally(facts, findings);
     check_against_log(facts, findings);
+    check_suspensions(facts, findings);
 }
 
 /// A call that paused or resumed a queue or kind, as observed by its caller.
@@ -192,6 +196,40 @@ fn check_against_log(facts: &Facts, findings: &mut Findings) {
     findings.count_checked(if any { grants } else { 0 });
 }
 
+fn check_suspensions(facts: &Facts, findings: &mut Findings) {
+    let mut suspended_tenants: HashSet<&Name, Fast> = HashSet::default();
+    let mut tenant_of: HashMap<Id, &Name, Fast> = HashMap::default();
+    for (index, entry) in &facts.entries {
+        for effect in &entry.effects {
+            let (job, what) = match effect {
+                Effect::Suspended { tenant, suspended } => {
+                    if *suspended {
+                        findings.count_checked(1);
+                        suspended_tenants.insert(tenant);
+                    } else {
+                        suspended_tenants.remove(tenant);
+                    }
+                    continue;
+                }
+                Effect::Accepted(job) => {
+                    tenant_of.insert(job.job, &job.tenant);
+                    if matches!(job.origin, Origin::Callback | Origin::Cancel | Origin::Alert) {
+                        continue;
+                    }
+                    (job.job, "accepted")
+                }
+                Effect::Granted { job, .. } => (*job, "started"),
+                _ => continue,
+            };
+            if let Some(tenant) = tenant_of.get(&job).filter(|tenant| suspended_tenants.contains(*tenant)) {
+                findings.add_violation([entry.line], || {
+                    format!("at index {index} job {job} of the suspended tenant {tenant:?} is {what}")
+                });
+            }
+        }
+    }
+}
+
 fn set_paused(stopped: &mut HashSet<PauseTarget, Fast>, what: PauseTarget, paused: bool) {
     if paused {
         stopped.insert(what);
@@ -245,6 +283,45 @@ mod tests {
                 },
             ],
         );
+    }
+
+    fn suspension(suspended: bool) -> Effect {
+        let tenant = "t".into();
+        Effect::Suspended { tenant, suspended }
+    }
+
+    /// Adds log entries to a test history in which job 9 is accepted and its tenant is suspended, followed by
+    /// `effects`.
+    fn while_suspended(history: &mut Vec<Record>, effects: Vec<Effect>) {
+        history.push(applied(20, vec![accepted(id(9), 0), suspension(true)]));
+        history.push(applied(21, effects));
+    }
+
+    fn created_by(origin: Origin) -> Effect {
+        accepted_as(id(10), |job| job.origin = origin)
+    }
+
+    #[test]
+    fn rejects_work_of_suspended_tenant() {
+        assert_detects(
+            super::check,
+            &[
+                &|history| while_suspended(history, vec![granted(id(9), 21 << 24, 1)]),
+                &|history| while_suspended(history, vec![created_by(Origin::Api)]),
+                &|history| while_suspended(history, vec![created_by(Origin::Schedule)]),
+                &|history| while_suspended(history, vec![created_by(Origin::Cancel), granted(id(10), 21 << 24, 1)]),
+            ],
+        );
+    }
+
+    #[test]
+    fn accepts_promised_jobs_and_work_after_resume() {
+        for effects in [
+            vec![created_by(Origin::Callback)],
+            vec![suspension(false), created_by(Origin::Api), granted(id(9), 21 << 24, 1)],
+        ] {
+            accept(super::check, &|history| while_suspended(history, effects.clone()));
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use muster_core::{
     BatchCommand, CancelCommand, Command, DebugCommand, EventCommand, HistoryCommand, JobFilter, LogIndex,
-    OperateCommand, WorkflowCommand,
+    OperateCommand, TenancyCommand, WorkflowCommand,
 };
 
 use crate::history::Operation;
@@ -78,6 +78,8 @@ impl World<'_> {
                 paused,
                 note,
             },
+            Action::SuspendTenant(name) => TenancyCommand::Suspend { name, note }.into(),
+            Action::ResumeTenant(name) => TenancyCommand::Resume { name }.into(),
             Action::SetQueueWeight { tenant, queue, weight } => Command::SetQueueWeight { tenant, queue, weight },
             Action::SetTenant(name, settings) => Command::SetTenant {
                 name,

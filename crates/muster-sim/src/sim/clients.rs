@@ -192,7 +192,7 @@ impl World<'_> {
         self.administer(set_up(&mut Rng::new(self.options.seed ^ 0x5e7)));
     }
 
-    /// Resumes every queue and kind and deletes every rollout, so that all remaining jobs can finish.
+    /// Resumes every tenant, queue and kind and deletes every rollout, so that all remaining jobs can finish.
     pub(crate) fn resume_all(&mut self) {
         let resumes = TENANTS.iter().flat_map(|tenant| PROFILE.resume(tenant));
         self.administer(resumes.chain(PROFILE.delete_rollouts()).collect());

@@ -87,6 +87,8 @@ pub enum Action {
         kind: Name,
         paused: bool,
     },
+    SuspendTenant(Name),
+    ResumeTenant(Name),
     SetQueueWeight {
         tenant: Name,
         queue: Name,
@@ -171,6 +173,7 @@ impl Action {
             Self::DeleteEventRule { name, .. } => other(Kind::SetEventRule, &name),
             Self::PauseQueue { tenant, queue, paused } => Operation::SetPaused { tenant, queue, paused },
             Self::PauseKind { tenant, kind, paused } => Operation::SetKindPaused { tenant, kind, paused },
+            Self::SuspendTenant(tenant) | Self::ResumeTenant(tenant) => other(Kind::SetSuspended, &tenant),
             Self::SetQueueWeight { tenant, queue, weight } => Operation::SetQueueWeight { tenant, queue, weight },
             Self::SetTenant(tenant, TenantSettings { weight, .. }) => Operation::SetTenant { tenant, weight },
             Self::SetDefaults(defaults) => other(Kind::SetDefaults, &defaults.name),

@@ -67,6 +67,9 @@ const EFFECTS: &[(&str, Caused)] = &[
     ("run-now", |it| matches!(it, Effect::RanNow { .. })),
     ("step", |it| matches!(it, Effect::StepKept { .. })),
     ("confirmed start", |it| matches!(it, Effect::StartConfirmed { .. })),
+    ("tenant suspension", |it| {
+        matches!(it, Effect::Suspended { suspended: true, .. })
+    }),
     ("throttling", |it| matches!(it, Effect::Throttled { .. })),
     ("timeout", |it| matches!(it, Effect::Revoked { why: How::TimedOut, .. })),
     ("worker drain", |it| matches!(it, Effect::WorkerDrained { .. })),

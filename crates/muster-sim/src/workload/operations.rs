@@ -49,6 +49,7 @@ pub(super) const ALL: &[(u64, Generate)] = &[
     (15, change_event_rule),
     (12, pause_queue),
     (4, pause_kind),
+    (12, suspend_tenant),
     (4, |load, tenant, rng| Some(load.profile.queue_weight(tenant, rng))),
     (3, |load, _, rng| {
         Some(
@@ -336,6 +337,16 @@ fn pause_queue(load: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Actio
 fn pause_kind(load: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Action> {
     let (kind, paused) = (rng.pick(load.profile.paused_kinds).into(), rng.percent(40));
     Some(Action::PauseKind { tenant, kind, paused })
+}
+
+/// Suspends or resumes a tenant. Most calls resume it, because a suspended tenant exercises few other features.
+fn suspend_tenant(load: &mut Workload, _: Name, rng: &mut Rng) -> Option<Action> {
+    let tenant = rng.pick(load.profile.managed_tenants).into();
+    Some(if rng.percent(15) {
+        Action::SuspendTenant(tenant)
+    } else {
+        Action::ResumeTenant(tenant)
+    })
 }
 
 fn release_order(load: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Action> {

@@ -14,7 +14,7 @@ pub type Selector = (LimitLevel, &'static str, &'static str);
 pub struct Profile {
     /// The tenants for which the workload makes calls. A tenant that is listed twice gets twice the load.
     pub tenants: &'static [&'static str],
-    /// The tenants whose settings the workload changes and whose finished jobs it purges.
+    /// The tenants that the workload reconfigures and suspends, and whose finished jobs it purges.
     pub managed_tenants: &'static [&'static str],
     /// The queues into which the workload enqueues jobs.
     pub queues: &'static [&'static str],
@@ -61,7 +61,7 @@ pub struct Kind {
 }
 
 impl Profile {
-    /// Resumes every queue and kind of a tenant that the workload may have paused, so that all jobs can finish.
+    /// Resumes a tenant and the queues and kinds that the workload may have paused in it, so that all jobs can finish.
     pub fn resume(&self, tenant: &str) -> Vec<Action> {
         let queues = self.paused_queues.iter().map(|queue| Action::PauseQueue {
             tenant: tenant.into(),
@@ -73,6 +73,9 @@ impl Profile {
             kind: (*kind).into(),
             paused: false,
         });
-        queues.chain(kinds).collect()
+        queues
+            .chain(kinds)
+            .chain([Action::ResumeTenant(tenant.into())])
+            .collect()
     }
 }

@@ -105,6 +105,8 @@ impl Producer {
                 paused: true,
             } => done(self.client(tenant).pause_kind(kind, "chaos").await),
             Action::PauseKind { tenant, kind, .. } => done(self.client(tenant).resume_kind(kind).await),
+            Action::SuspendTenant(name) => done(self.cluster.suspend_tenant(name, "chaos", false).await),
+            Action::ResumeTenant(name) => done(self.cluster.resume_tenant(name).await),
             Action::SetQueueWeight { tenant, queue, weight } => done(
                 self.client(tenant)
                     .set_queue_weight(queue, (*weight > 0).then_some(*weight))
