@@ -202,6 +202,8 @@ pub enum OperationKind {
     CancelWorkflow,
     /// Purges finished jobs from the job history.
     Purge,
+    /// Sets or removes a tenant's history quota.
+    SetHistoryQuota,
     /// Opens a batch.
     OpenBatch,
     /// Seals a batch, marking it as fully submitted. The call's target is the batch id.

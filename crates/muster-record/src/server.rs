@@ -239,6 +239,13 @@ pub enum Effect {
         /// The tenant's own rules for how long finished jobs are retained.
         rules: Vec<Keep>,
     },
+    /// A tenant's quota on the total size of its finished jobs was set.
+    HistoryQuota {
+        /// The tenant whose history quota was set.
+        tenant: Name,
+        /// The quota in bytes; 0 removes it.
+        bytes_max: u64,
+    },
     /// A purge of finished jobs from the history was requested.
     Purged(Box<Purge>),
     /// A running attempt sent a heartbeat, which may include progress or a job checkpoint.
@@ -435,6 +442,9 @@ pub struct Purge {
     pub states: Vec<JobState>,
     /// Restricts the purge to these jobs.
     pub jobs: Option<Vec<Id>>,
+    /// Restricts the purge to the jobs that finished at or before this log index; 0 means no restriction.
+    #[serde(default)]
+    pub as_of: u64,
 }
 
 /// A heartbeat from a running attempt, with any progress or job checkpoint that it carried.

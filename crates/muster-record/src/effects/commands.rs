@@ -2,8 +2,8 @@
 
 use muster_core::{
     AttemptEnd, AttemptOutcome, AttemptReport, Command, HistoryCommand, JobSpec, JobState, LeaseCommand, Name,
-    NoteReply, OperateCommand, OptionSet, Origin, Refusal, Reply, ReportReply, Start, TenancyCommand, TenantSettings,
-    Timestamp, WorkflowCommand,
+    NoteReply, OperateCommand, OptionSet, Origin, Refusal, Reply, ReportReply, SettingsCommand, Start, TenancyCommand,
+    TenantSettings, Timestamp, WorkflowCommand,
 };
 
 use crate::{
@@ -127,6 +127,14 @@ pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, comman
             session: (*session).into(),
         }),
         (Command::History(command), Reply::Done) => effects.extend(purge(command).map(Box::new).map(Effect::Purged)),
+        (Command::Settings(command), Reply::Done) => {
+            if let SettingsCommand::SetHistoryQuota { tenant, bytes_max } = &**command {
+                effects.push(Effect::HistoryQuota {
+                    tenant: tenant.clone(),
+                    bytes_max: *bytes_max,
+                });
+            }
+        }
         (Command::Notes { said_at, notes }, Reply::Noted(replies)) => {
             for (note, reply) in notes.iter().zip(replies) {
                 effects.push(Effect::Noted(Box::new(Noted {
@@ -206,6 +214,7 @@ fn purge(command: &HistoryCommand) -> Option<Purge> {
             queue: filter.queue.clone(),
             states: filter.states.clone(),
             jobs: None,
+            as_of: filter.as_of,
         }),
         HistoryCommand::Delete { tenant, jobs } => Some(Purge {
             tenant: tenant.clone(),

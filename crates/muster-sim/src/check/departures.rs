@@ -124,6 +124,7 @@ impl Departure<'_> {
     fn survives_purge(&mut self, purge: &Purge, index: u64) -> bool {
         let matches_filter = purge.queue.as_ref().is_none_or(|queue| *queue == self.job.queue)
             && (purge.states.is_empty() || purge.states.contains(&self.state))
+            && (purge.as_of == 0 || self.ended <= purge.as_of)
             && purge.jobs.as_ref().is_none_or(|jobs| jobs.contains(&self.job.job));
         if matches_filter && !self.blocks_order && self.ended < index {
             (self.may, self.must) = (self.may.min(index), self.must.min(index));

@@ -138,6 +138,34 @@ mod tests {
     }
 
     #[test]
+    fn purge_up_to_an_index_spares_later_jobs() {
+        let up_to = |as_of| {
+            vec![Effect::Purged(Box::new(Purge {
+                tenant: "t".into(),
+                states: vec![JobState::Dead],
+                as_of,
+                ..Purge::default()
+            }))]
+        };
+        accept(super::check, &|history| dies(history, false, 1, up_to(20)));
+        assert_detects(
+            super::check,
+            &[
+                &|history| dies(history, false, 1, up_to(19)),
+                &|history| {
+                    dies(history, false, 1, up_to(19));
+                    history.push(last_job(JOB, (JobState::Dead, [1, 1, 0])));
+                    history.extend(not_found(9, 1, JOB));
+                },
+                &|history| {
+                    dies(history, false, 1, up_to(20));
+                    history.push(last_job(JOB, (JobState::Dead, [1, 1, 0])));
+                },
+            ],
+        );
+    }
+
+    #[test]
     fn accepts_valid_histories() {
         accept(super::check, &|history| dies(history, false, 1_000, vec![]));
         accept(super::check, &|history| {

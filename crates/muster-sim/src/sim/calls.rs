@@ -2,7 +2,7 @@
 
 use muster_core::{
     BatchCommand, CancelCommand, Command, DebugCommand, EventCommand, HistoryCommand, JobFilter, LogIndex,
-    OperateCommand, TenancyCommand, WorkflowCommand,
+    OperateCommand, SettingsCommand, TenancyCommand, WorkflowCommand,
 };
 
 use crate::history::Operation;
@@ -99,6 +99,9 @@ impl World<'_> {
                 HistoryCommand::Purge { tenant, filter }.into()
             }
             Action::DeleteJobs { tenant, jobs } => HistoryCommand::Delete { tenant, jobs }.into(),
+            Action::SetHistoryQuota { tenant, bytes_max } => {
+                SettingsCommand::SetHistoryQuota { tenant, bytes_max }.into()
+            }
             Action::Rollout(command) => command.into(),
             Action::Replay { tenant, choice } => self.replay(&tenant, choice)?,
             Action::ReplayMany { tenant, queue, limit } => self.replay_many(tenant, queue, limit),

@@ -115,6 +115,10 @@ pub enum Action {
     DrainWorker {
         choice: u64,
     },
+    SetHistoryQuota {
+        tenant: Name,
+        bytes_max: u64,
+    },
     Rollout(RolloutCommand),
     Replay {
         tenant: Name,
@@ -182,6 +186,7 @@ impl Action {
             Self::ReleaseOrder { tenant, queue, key } => Operation::ReleaseOrder { tenant, queue, key },
             Self::Purge { tenant, .. } | Self::DeleteJobs { tenant, .. } => other(Kind::Purge, &tenant),
             Self::DrainWorker { choice } => other(Kind::DrainWorker, &choice),
+            Self::SetHistoryQuota { tenant, .. } => other(Kind::SetHistoryQuota, &tenant),
             Self::Rollout(command) => other(Kind::Rollout, &command.name),
             Self::Replay { tenant, .. } | Self::ReplayMany { tenant, .. } => other(Kind::Replay, &tenant),
             Self::DebugKind { kind, .. } => other(Kind::Debug, &kind),

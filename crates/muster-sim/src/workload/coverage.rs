@@ -35,6 +35,9 @@ const EFFECTS: &[(&str, Caused)] = &[
         "duplicate event",
         |it| matches!(it, Effect::Published(event) if event.jobs.is_none()),
     ),
+    ("history quota", |it| {
+        matches!(it, Effect::HistoryQuota { bytes_max: 1.., .. })
+    }),
     ("kind pause", |it| matches!(it, Effect::KindPaused { paused: true, .. })),
     ("limit change", |it| matches!(it, Effect::LimitGone(_))),
     ("ordering key release", |it| matches!(it, Effect::Released { .. })),

@@ -61,6 +61,7 @@ pub(super) const ALL: &[(u64, Generate)] = &[
     (10, |load, _, rng| Some(load.profile.change_limit(rng))),
     (10, release_order),
     (6, purge),
+    (2, set_history_quota),
     (3, |_, _, rng| Some(Action::DrainWorker { choice: rng.word() })),
     (25, |load, _, rng| Some(load.profile.change_rollout(rng))),
     (8, replay),
@@ -355,6 +356,13 @@ fn release_order(load: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Act
         rng.pick(load.profile.ordering_keys).into(),
     );
     Some(Action::ReleaseOrder { tenant, queue, key })
+}
+
+/// Sets or removes a history quota. In the chaos test, each of these quotas holds the finished jobs of a few seconds.
+fn set_history_quota(load: &mut Workload, _: Name, rng: &mut Rng) -> Option<Action> {
+    let tenant = rng.pick(load.profile.managed_tenants).into();
+    let bytes_max = rng.pick(&[0, 256 << 10, 256 << 10, 512 << 10]);
+    Some(Action::SetHistoryQuota { tenant, bytes_max })
 }
 
 fn purge(load: &mut Workload, _: Name, rng: &mut Rng) -> Option<Action> {

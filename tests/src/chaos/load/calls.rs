@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use muster_client::{Enqueued, Error, EventRule, JobId, JobSearch, JobState, ListJobs, NewRedrive, RawJob};
 use muster_core::{JobSpec, LimitLevel};
+use muster_proto::v1;
 use muster_sim::history::{Answer, Enqueued as Told, JobSeen};
 use muster_sim::workload::Action;
 
@@ -135,6 +136,13 @@ impl Producer {
                 done(self.client(tenant).purge_history(&search).await)
             }
             Action::DeleteJobs { tenant, jobs } => done(self.client(tenant).delete_jobs(&ids(jobs)).await),
+            Action::SetHistoryQuota { tenant, bytes_max } => {
+                let request = v1::SetHistoryQuotaRequest {
+                    name: tenant.to_string(),
+                    bytes_max: *bytes_max,
+                };
+                done(self.cluster.set_history_quota(request).await)
+            }
             Action::Rollout(_) | Action::Replay { .. } | Action::ReplayMany { .. } | Action::DebugKind { .. } => {
                 unreachable!("`perform` calls these services directly")
             }
