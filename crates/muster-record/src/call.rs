@@ -147,6 +147,13 @@ pub enum Operation {
     },
     /// Enqueues the jobs of a workflow atomically. The response is [`Answer::Done`].
     RunWorkflow(Vec<JobArgs>),
+    /// Deletes finished jobs from the job history.
+    DeleteJobs {
+        /// The tenant that owns the jobs.
+        tenant: Name,
+        /// The ids of the jobs to delete.
+        jobs: Vec<Id>,
+    },
     /// Any operation without its own variant. The test checkers take its arguments from the recorded log entries.
     Other {
         /// The kind of operation.
@@ -256,6 +263,7 @@ impl Operation {
             Self::Wait { .. } => OperationKind::Wait,
             Self::SetQueueWeight { .. } => OperationKind::SetQueueWeight,
             Self::RunWorkflow(_) => OperationKind::RunWorkflow,
+            Self::DeleteJobs { .. } => OperationKind::Purge,
             Self::Other { kind, .. } => *kind,
         }
     }

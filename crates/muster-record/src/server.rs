@@ -366,6 +366,13 @@ pub enum Effect {
         /// The id of the job in debug mode.
         job: Id,
     },
+    /// A workflow step, or a dead or expired job of a batch, is about to finish. Precedes its `Ended`.
+    HistorySize {
+        /// The tenant that owns the job.
+        tenant: Name,
+        /// The size that the job counts towards a history quota.
+        bytes: u64,
+    },
     /// An enqueue, a schedule or an event created no job, because the request was merged into or rejected for a job
     /// with the same unique key.
     Absorbed {

@@ -50,6 +50,13 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
         }
         Event::JobEnded(row) => {
             let job = row.spec.id.into();
+            let has_failed = matches!(row.state, JobState::Dead | JobState::Expired);
+            if row.spec.member().is_some() || (has_failed && row.spec.batch().is_some()) {
+                effects.push(Effect::HistorySize {
+                    tenant: row.spec.tenant.clone(),
+                    bytes: row.history_bytes(),
+                });
+            }
             effects.extend(row.spec.is_debug().then_some(Effect::Debugged { job }));
             effects.push(Effect::Ended {
                 job,

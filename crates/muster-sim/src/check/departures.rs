@@ -8,9 +8,12 @@ use crate::facts::{Facts, Fast};
 use crate::history::{AcceptedJob, Effect, Id, JobState, Keep, Name, Purge};
 
 /// A placeholder for a log index that the test run did not reach.
-const NEVER: u64 = u64::MAX;
+pub(super) const NEVER: u64 = u64::MAX;
 /// The shortest retention of a job in debug mode, in milliseconds.
 const DEBUG_RETENTION: u64 = 7 * 24 * 3_600_000;
+
+/// The retention rules of each tenant.
+pub(super) type Rules<'f> = HashMap<&'f Name, &'f [Keep], Fast>;
 
 /// A finished job, and the range of log indexes within which retention or a purge should remove it from the job
 /// history.
@@ -21,6 +24,8 @@ pub(super) struct Departure<'f> {
     pub(super) may: u64,
     /// The log index from which the job must be missing from the history.
     pub(super) must: u64,
+    /// The first purge that selected the job, with its log index.
+    pub(super) purged: Option<(u64, &'f Purge)>,
     ended: u64,
     /// Whether the job is dead and blocks the other jobs with its ordering key.
     blocks_order: bool,
@@ -37,7 +42,7 @@ impl<'f> Departures<'f> {
                 .get(times.partition_point(|(now, _)| *now < time))
                 .map_or(NEVER, |(_, index)| *index)
         };
-        let mut rules: HashMap<&Name, &[Keep], Fast> = HashMap::default();
+        let mut rules: Rules<'f> = HashMap::default();
         let mut live: HashMap<Id, &AcceptedJob, Fast> = HashMap::default();
         let mut ended: HashMap<Id, Departure<'f>, Fast> = HashMap::default();
         // The finished jobs that a purge may still find, by tenant.
@@ -63,10 +68,11 @@ impl<'f> Departures<'f> {
                             state,
                             may: NEVER,
                             must: NEVER,
+                            purged: None,
                             ended: index,
                             blocks_order,
                         };
-                        if let Some(time) = own.time(&rules).filter(|_| !blocks_order) {
+                        if let Some(time) = retention(&rules, job, state).filter(|_| !blocks_order) {
                             let time = if debugged.contains(&id) {
                                 time.max(DEBUG_RETENTION)
                             } else {
@@ -88,7 +94,8 @@ impl<'f> Departures<'f> {
                         own.blocks_order = false;
                         // Only the earliest removal is known, because a node updates the row's removal time only at its
                         // next checkpoint.
-                        own.may = own.time(&rules).map_or(NEVER, |time| index_at(entry.now + time));
+                        own.may =
+                            retention(&rules, own.job, own.state).map_or(NEVER, |time| index_at(entry.now + time));
                     }
                     Effect::Purged(purge) => {
                         let stays = |job: &Id| ended.get_mut(job).is_some_and(|own| own.survives_purge(purge, index));
@@ -108,26 +115,28 @@ impl<'f> Departures<'f> {
     }
 }
 
-impl Departure<'_> {
-    /// Returns the job's retention period under the most specific rule, or `None` if it is retained forever.
-    fn time(&self, rules: &HashMap<&Name, &[Keep], Fast>) -> Option<u64> {
-        let rules = rules.get(&self.job.tenant)?;
-        let (kind, state) = (&*self.job.kind, Some(self.state));
-        let rule = |wanted| rules.iter().find(|rule| (&*rule.kind, rule.state) == wanted);
-        let rule = [(kind, state), (kind, None), ("", state), ("", None)]
-            .into_iter()
-            .find_map(rule)?;
-        Some(rule.time).filter(|time| *time > 0)
-    }
+/// Returns the retention period of a job that finishes in `state` under the most specific rule, or `None` if it is
+/// retained forever.
+pub(super) fn retention(rules: &Rules<'_>, job: &AcceptedJob, state: JobState) -> Option<u64> {
+    let rules = rules.get(&job.tenant)?;
+    let (kind, state) = (&*job.kind, Some(state));
+    let rule = |wanted| rules.iter().find(|rule| (&*rule.kind, rule.state) == wanted);
+    let rule = [(kind, state), (kind, None), ("", state), ("", None)]
+        .into_iter()
+        .find_map(rule)?;
+    Some(rule.time).filter(|time| *time > 0)
+}
 
+impl<'f> Departure<'f> {
     /// Applies a purge of the job's tenant. Returns true if the job may still be in the history afterwards.
-    fn survives_purge(&mut self, purge: &Purge, index: u64) -> bool {
+    fn survives_purge(&mut self, purge: &'f Purge, index: u64) -> bool {
         let matches_filter = purge.queue.as_ref().is_none_or(|queue| *queue == self.job.queue)
             && (purge.states.is_empty() || purge.states.contains(&self.state))
             && (purge.as_of == 0 || self.ended <= purge.as_of)
             && purge.jobs.as_ref().is_none_or(|jobs| jobs.contains(&self.job.job));
         if matches_filter && !self.blocks_order && self.ended < index {
             (self.may, self.must) = (self.may.min(index), self.must.min(index));
+            self.purged.get_or_insert((index, purge));
         }
         self.must > index
     }

@@ -58,6 +58,7 @@ mod i48_alerts;
 mod i49_suspects;
 mod i50_replays;
 mod i51_fallback;
+mod i52_retries;
 mod lifecycle;
 mod order;
 mod recount;
@@ -144,6 +145,7 @@ pub const ALL: &[Checker] = &[
     checker("I49", "only started suspects are charged", i49_suspects::check),
     checker("I50", "a replay never absorbs an enqueue", i50_replays::check),
     checker("I51", "a rollout falls back in time", i51_fallback::check),
+    checker("I52", "the history keeps what a retry needs", i52_retries::check),
 ];
 
 /// Runs all invariant checkers on the records of a test run, and returns the result of each.

@@ -137,6 +137,10 @@ impl Facts {
                 });
                 (self.count_reads.len() as u32 - 1, 1)
             }
+            Operation::DeleteJobs { jobs, .. } => {
+                self.deletions.extend(jobs);
+                (0, 0)
+            }
             Operation::Other { what, .. } => {
                 self.others.push((call, what.clone()));
                 (0, 0)

@@ -35,6 +35,8 @@ pub struct Facts {
     pub count_reads: Vec<CountRead>,
     /// Calls that cancel a job.
     pub cancels: Vec<Cancel>,
+    /// The jobs that clients asked to delete from the job history, whatever the outcome of the call.
+    pub deletions: HashSet<Id, Fast>,
     /// Calls that pause or resume a queue or kind.
     pub pauses: Vec<Pause>,
     /// Calls that set or delete a limit rule.
@@ -85,6 +87,7 @@ impl Facts {
             reads: Vec::new(),
             count_reads: Vec::new(),
             cancels: Vec::new(),
+            deletions: HashSet::default(),
             pauses: Vec::new(),
             rules: Vec::new(),
             others: Vec::new(),

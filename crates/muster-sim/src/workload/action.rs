@@ -184,7 +184,11 @@ impl Action {
             Self::SetLimit(rule) => Operation::SetLimit(rule),
             Self::DeleteLimit(selector) => Operation::DeleteLimit(selector),
             Self::ReleaseOrder { tenant, queue, key } => Operation::ReleaseOrder { tenant, queue, key },
-            Self::Purge { tenant, .. } | Self::DeleteJobs { tenant, .. } => other(Kind::Purge, &tenant),
+            Self::Purge { tenant, .. } => other(Kind::Purge, &tenant),
+            Self::DeleteJobs { tenant, jobs } => {
+                let jobs = jobs.into_iter().map(Id::from).collect();
+                Operation::DeleteJobs { tenant, jobs }
+            }
             Self::DrainWorker { choice } => other(Kind::DrainWorker, &choice),
             Self::SetHistoryQuota { tenant, .. } => other(Kind::SetHistoryQuota, &tenant),
             Self::Rollout(command) => other(Kind::Rollout, &command.name),
