@@ -398,6 +398,11 @@ pub enum Effect {
         /// The id of the suspected job.
         job: Id,
     },
+    /// The lease that was just granted requires the worker to isolate its job. Precedes its `Suspect`.
+    Isolated {
+        /// The id of the isolated job.
+        job: Id,
+    },
     /// A worker confirmed the start of a job's current attempt.
     StartConfirmed {
         /// The id of the job whose start was confirmed.

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use muster_core::{
-    Applied, Assignment, AttemptOutcome, Command, Core, Event, JobId, JobRow, LeaseCommand, LogIndex, Priority,
-    RequestId, SessionSpec, Step, WorkflowCommand,
+    Applied, Assignment, AttemptOutcome, Command, Core, Event, JobId, JobRow, LeaseCommand, LogIndex, Precaution,
+    Priority, RequestId, SessionSpec, Step, WorkflowCommand,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -270,6 +270,8 @@ fn granted(effects: &mut Vec<Effect>, assignment: &Assignment) {
         session: assignment.session.into(),
     });
     let job = assignment.spec.id.into();
+    let is_isolated = matches!(assignment.precaution, Some(Precaution::OwnProcess | Precaution::Alone));
+    effects.extend(is_isolated.then_some(Effect::Isolated { job }));
     effects.extend(assignment.precaution.map(|_| Effect::Suspect { job }));
 }
 

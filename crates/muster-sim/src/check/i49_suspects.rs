@@ -1,7 +1,7 @@
 //! I49: for a suspect (a job that has crashed a worker before), a lost worker or a timeout counts against the job's
 //! limits exactly if its handler may have started. It may have started if its worker confirmed the start or cannot
-//! confirm starts. Only a job that has crashed is a suspect, and a job succeeds only if it may have started. Checked
-//! against the log.
+//! confirm starts. Only a job that has crashed is a suspect, and a job succeeds only if it may have started. A
+//! suspect is isolated exactly if one more crash would make it dead. Checked against the log.
 
 use std::collections::{HashMap, HashSet};
 
@@ -32,6 +32,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     if !findings.needs_server(facts) {
         return;
     }
+    check_isolation(facts, findings);
     let mut unconfirmed = Unconfirmed::default();
     let (mut confirming, mut crashed) = (HashSet::<Id, Fast>::default(), HashSet::<Id, Fast>::default());
     let mut sessions: HashMap<Id, Id, Fast> = HashMap::default();
@@ -81,6 +82,49 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     }
 }
 
+/// Checks that a suspect's lease requests isolation exactly for the job's last permitted crash. Jobs whose payload was
+/// replaced are excluded, because a replacement can change their limit and their count.
+fn check_isolation(facts: &Facts, findings: &mut Findings) {
+    let mut crashes_left: HashMap<Id, u32, Fast> = HashMap::default();
+    let mut isolated = None;
+    let replaced = facts.replaced();
+    for (index, entry) in &facts.entries {
+        for effect in &entry.effects {
+            match effect {
+                Effect::Accepted(job) if !replaced.contains(&job.job) => {
+                    crashes_left.insert(job.job, job.max_crashes);
+                }
+                Effect::Revoked {
+                    job, why: How::Crashed, ..
+                }
+                | Effect::Reported {
+                    job,
+                    how: How::Crashed,
+                    verdict: ReportVerdict::Accepted,
+                    ..
+                } => {
+                    crashes_left
+                        .entry(*job)
+                        .and_modify(|left| *left = left.saturating_sub(1));
+                }
+                Effect::Isolated { job } => isolated = Some(job),
+                Effect::Suspect { job } => {
+                    let is_isolated = isolated.take() == Some(job);
+                    let Some(left) = crashes_left.get(job) else { continue };
+                    findings.count_checked(1);
+                    if is_isolated != (*left <= 1) {
+                        let verb = if is_isolated { "is" } else { "is not" };
+                        findings.add_violation([entry.line], || {
+                            format!("at index {index}, job {job} {verb} isolated with {left} crashes left")
+                        });
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use crate::check::by_hand::*;
@@ -121,6 +165,30 @@ mod tests {
                 },
                 &|history| suspect_then(history, vec![NOT_CHARGED]),
                 &|history| history.push(applied(20, vec![accepted(JOB, 0), granted(JOB, 20 << 24, 1), SUSPECT])),
+            ],
+        );
+    }
+
+    /// Adds log entries to a test history in which a job crashes once and is leased again as a suspect.
+    fn suspect_with(history: &mut Vec<Record>, max_crashes: u32, is_isolated: bool) {
+        let job = accepted_as(JOB, |job| job.max_crashes = max_crashes);
+        history.push(applied(20, vec![job, granted(JOB, 20 << 24, 1), lost(How::Crashed)]));
+        let mut lease = vec![granted(JOB, 21 << 24, 2)];
+        lease.extend(is_isolated.then_some(Effect::Isolated { job: JOB }));
+        lease.push(SUSPECT);
+        history.push(applied(21, lease));
+    }
+
+    #[test]
+    fn only_last_permitted_crash_is_isolated() {
+        accept(super::check, &|history| suspect_with(history, 2, true));
+        accept(super::check, &|history| suspect_with(history, 3, false));
+        assert_detects(
+            super::check,
+            &[
+                &|history| suspect_with(history, 2, false),
+                &|history| suspect_with(history, 3, true),
+                &|history| suspect_then(history, vec![lost(How::Crashed), granted(JOB, 22 << 24, 3), SUSPECT]),
             ],
         );
     }

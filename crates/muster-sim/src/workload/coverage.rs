@@ -69,6 +69,7 @@ const EFFECTS: &[(&str, Caused)] = &[
     }),
     ("run-now", |it| matches!(it, Effect::RanNow { .. })),
     ("step", |it| matches!(it, Effect::StepKept { .. })),
+    ("isolated suspect", |it| matches!(it, Effect::Isolated { .. })),
     ("confirmed start", |it| matches!(it, Effect::StartConfirmed { .. })),
     ("tenant suspension", |it| {
         matches!(it, Effect::Suspended { suspended: true, .. })

@@ -59,8 +59,8 @@ pub(crate) static PROFILE: Profile = Profile {
         (LimitLevel::Kind, "*", "flaky"),
     ],
     ordering_keys: &["order-0", "order-1", "order-2", "order-3", "order-4", "order-5"],
-    // Workers are killed often.
-    crashes: 30..30,
+    // Workers are killed often, so only a few jobs come close enough to their limit to be isolated.
+    crashes: 2..20,
     time_scale: 4,
     load_scale: 10,
     payload_bytes: 2_000,
