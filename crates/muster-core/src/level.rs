@@ -219,6 +219,9 @@ features! {
         AlertsRememberDestinations,
         /// Alert rules for expired jobs and blocked ordering keys, and a minimum duration for any rule.
         ExtendedAlertRules,
+        /// A dead workflow step whose ordering key is released is still retained while its workflow is running or can be
+        /// retried.
+        ReleasedStepsRetained,
         /// Purging a tenant also removes the state of its rate limiters, which otherwise remains until it expires.
         PurgeResetsLimiters,
         /// The extended retention of a job in debug mode is not metered as storage.

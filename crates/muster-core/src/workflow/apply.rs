@@ -378,6 +378,24 @@ impl Core {
         }
     }
 
+    /// If a dead job that has released its ordering key is the latest run of a workflow step, retains it for as long as
+    /// the other steps. Earlier changes to the workflow's retention did not affect the job, because it had no expiry.
+    pub(crate) fn retain_released_step(&mut self, tenant: TenantId, job: JobId) {
+        // All runs of a step have the timestamp of their workflow's id.
+        const AFTER_TIMESTAMP: u128 = (1 << 80) - 1;
+        let first = (tenant, JobId(job.0 & !AFTER_TIMESTAMP));
+        let end = (tenant, JobId((job.0 | AFTER_TIMESTAMP).saturating_add(1)));
+        let row = self.workflows.rows.between(first, end).find(|row| row.has_step(job));
+        let time = match row {
+            None => return,
+            Some(row) if row.ended_at == 0 => Millis::MAX,
+            Some(row) => row
+                .retry_window
+                .saturating_sub(self.meta.now.saturating_sub(row.ended_at)),
+        };
+        self.retain_steps(vec![job], time);
+    }
+
     /// Removes the workflows of a tenant that is being purged and has no live jobs left.
     pub(crate) fn forget_workflows_of(&mut self, tenant: TenantId) {
         for retryable in [false, true] {

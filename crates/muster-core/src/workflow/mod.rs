@@ -10,6 +10,8 @@
 mod apply;
 mod check;
 mod command;
+#[cfg(test)]
+mod failure_tests;
 mod retry;
 mod row;
 #[cfg(test)]

@@ -146,6 +146,16 @@ impl WorkflowRow {
         (0..reruns).fold(self.id.member(position), |id, _| id.retried())
     }
 
+    /// Returns whether `job` is known to be the latest run of one of the workflow's steps.
+    pub(super) fn has_step(&self, job: JobId) -> bool {
+        if self.retries == 0 {
+            // The first runs have consecutive ids.
+            let position = job.0.wrapping_sub(self.step(0).0) as u32;
+            return position < self.jobs && self.step(position) == job;
+        }
+        self.tracks_runs() && (0..self.jobs).any(|position| self.step(position) == job)
+    }
+
     pub(super) fn steps(&self) -> Vec<JobId> {
         (0..self.jobs).map(|position| self.step(position)).collect()
     }

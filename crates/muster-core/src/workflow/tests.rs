@@ -8,7 +8,7 @@ use crate::*;
 const FLOW: JobId = JobId(0x0190_0000_0000_7000_8000_0000_0000_0000);
 
 /// Returns the id of the workflow's job at this position.
-fn at(position: u32) -> u128 {
+pub(super) fn at(position: u32) -> u128 {
     FLOW.member(position).0
 }
 
@@ -32,14 +32,14 @@ fn member(position: u32, parents: &[(u32, Need)]) -> JobSpec {
     }
 }
 
-fn graph(parents: &[&[(u32, Need)]]) -> Vec<JobSpec> {
+pub(super) fn graph(parents: &[&[(u32, Need)]]) -> Vec<JobSpec> {
     (0..)
         .zip(parents)
         .map(|(position, parents)| member(position, parents))
         .collect()
 }
 
-fn run(jobs: Vec<JobSpec>) -> Command {
+pub(super) fn run(jobs: Vec<JobSpec>) -> Command {
     WorkflowCommand::Run {
         tenant: "default".into(),
         id: FLOW,
@@ -60,7 +60,7 @@ fn cancel() -> Command {
 
 const ACCEPTED: Reply = Reply::WorkflowRun { existed: false };
 
-fn flow(bed: &Harness) -> WorkflowRow {
+pub(super) fn flow(bed: &Harness) -> WorkflowRow {
     bed.core.workflow(TenantId(1), FLOW).expect("it is known").clone()
 }
 
@@ -76,7 +76,7 @@ fn parents(bed: &Harness) -> Vec<(String, JobState, Bytes)> {
         .collect()
 }
 
-fn dead() -> AttemptOutcome {
+pub(super) fn dead() -> AttemptOutcome {
     failed(false, 0)
 }
 

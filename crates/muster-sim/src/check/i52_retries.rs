@@ -4,8 +4,7 @@
 //! remove them. Clients' reads, the final scan of all jobs and the deletions in the log are checked.
 //!
 //! The checker derives a lower bound of the time for which a job is needed. It ignores cancelled steps, because the log
-//! does not show whether they were skipped, and a dead step once its ordering key is released, because the release
-//! starts the step's own retention period.
+//! does not show whether they were skipped.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -104,7 +103,6 @@ impl<'f> State<'f> {
                 }
                 return Some((job, *state));
             }
-            Effect::Released { job } if self.is_step(*job) => self.release(*job, index),
             Effect::Batch(batch, change) => match **change {
                 BatchEffect::Opened {
                     parent: Some(parent), ..
@@ -373,6 +371,12 @@ mod tests {
                 &|history| {
                     workflow(history, Some(Dead), 1, vec![step(id(11), 1)]);
                     history.push(later(23, 2 * WINDOW, vec![]));
+                },
+                // A dead step is needed even after its ordering key is released.
+                &|history| {
+                    workflow(history, Some(Dead), 1, vec![Effect::Released { job: OTHER }]);
+                    remove_job(history, OTHER);
+                    history.push(last_job(JOB, succeeded_after(1)));
                 },
                 // The quota deletes a needed job.
                 &|history| workflow(history, None, 1, vec![deletion()]),

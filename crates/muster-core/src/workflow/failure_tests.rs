@@ -1,0 +1,77 @@
+//! Tests of which steps count as a workflow's failures, and of how long a failed workflow can be retried.
+
+use super::tests::{at, dead, flow, graph, run};
+use crate::testing::*;
+use crate::*;
+
+const DAY: Millis = 24 * 3_600_000;
+
+/// Runs a scenario with a worker and the default retention, at the feature level of release 0.3 and at the latest one.
+fn at_both_levels<T>(scenario: impl Fn(&mut Harness) -> T) -> [T; 2] {
+    [THIRD_RELEASE, LEVEL_MAX].map(|level| {
+        let mut bed = Harness::at_level(level);
+        bed.one(HistoryCommand::Set(SetHistory::of_new_cluster()).into());
+        bed.open(1, 9);
+        scenario(&mut bed)
+    })
+}
+
+/// Applies the last entry's changes of retention to a finished job, as the store does.
+fn update_retention(bed: &Harness, row: &mut JobRow) {
+    for event in &bed.events {
+        let Event::HistoryRemoved(removal) = event else {
+            continue;
+        };
+        row.leaves_at = match &removal.jobs {
+            Removed::Released(release) if release.job == row.spec.id => release.leaves_at(row),
+            Removed::Retained(retained) if retained.jobs.contains(&row.spec.id) => retained.leaves_at(row),
+            _ => continue,
+        };
+    }
+}
+
+/// Starts a workflow of two independent steps, of which the first dies and holds its ordering key. Returns that step.
+fn hold_key(bed: &mut Harness) -> JobRow {
+    let mut steps = graph(&[&[], &[]]);
+    steps[0] = strict(steps[0].clone());
+    bed.one(run(steps));
+    bed.end(at(0), dead());
+    bed.ended(at(0))
+}
+
+fn release_key(bed: &mut Harness, holder: &mut JobRow) {
+    let (tenant, queue, key) = ("default".into(), "q".into(), "account".into());
+    assert_eq!(bed.one(Command::ReleaseOrder { tenant, queue, key }), Reply::Done);
+    update_retention(bed, holder);
+}
+
+#[test]
+fn released_step_is_retained_while_its_workflow_runs() {
+    let days_left = at_both_levels(|bed| {
+        let mut holder = hold_key(bed);
+        release_key(bed, &mut holder);
+        bed.now += 20 * DAY;
+        bed.end(at(1), succeeded());
+        update_retention(bed, &mut holder);
+        holder.leaves_at.saturating_sub(bed.now) / DAY
+    });
+    assert_eq!(days_left, [0, 14]);
+}
+
+#[test]
+fn released_step_is_retained_while_its_workflow_can_be_retried() {
+    let days_left = at_both_levels(|bed| {
+        let mut holder = hold_key(bed);
+        bed.end(at(1), succeeded());
+        assert_eq!(flow(bed).retry_window, 14 * DAY);
+        let mut shorter = SetHistory::of_new_cluster();
+        for rule in shorter.retention.iter_mut().flatten() {
+            rule.time = DAY;
+        }
+        bed.one(HistoryCommand::Set(shorter).into());
+        bed.now += 4 * DAY;
+        release_key(bed, &mut holder);
+        (holder.leaves_at - bed.now) / DAY
+    });
+    assert_eq!(days_left, [1, 10]);
+}
