@@ -222,6 +222,9 @@ features! {
         /// A dead workflow step whose ordering key is released is still retained while its workflow is running or can be
         /// retried.
         ReleasedStepsRetained,
+        /// An `any-failed` workflow step runs only if one of its dependencies failed, not if another step with a
+        /// condition expired.
+        AnyFailedCountsOnlyDependencies,
         /// Purging a tenant also removes the state of its rate limiters, which otherwise remains until it expires.
         PurgeResetsLimiters,
         /// The extended retention of a job in debug mode is not metered as storage.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{EndCounts, Need, ParentEnd, ParentRow, WorkflowCommand, WorkflowJob, WorkflowRow};
+use super::{EndCounts, Need, Parent, ParentEnd, ParentRow, WorkflowCommand, WorkflowJob, WorkflowRow};
 use super::{Graph, MemberEnd, NO_JOB, STORED_RESULTS_MAX, UNKNOWN, capacity, memory, parent_memory};
 use crate::apply::out_of_range;
 use crate::collections::refs::{JobRef, TenantRef};
@@ -243,10 +243,9 @@ impl Core {
                 return;
             }
             let tenant = graph.tenant;
-            // The counts do not include `parent` yet.
-            let has_failed =
-                |row: &WorkflowRow| Need::Failed.is_met_by(state) || row.ended.dead + row.ended.expired > 0;
-            if need != Need::AnyFailed || self.workflow(tenant, parent.workflow).is_some_and(has_failed) {
+            // The stored outcomes and the counts do not include `parent` yet.
+            let has_failed = || Need::Failed.is_met_by(state) || self.has_failed_step(tenant, parent.workflow, parents);
+            if need != Need::AnyFailed || has_failed() {
                 self.bypass_held_order(tenant, number);
                 return self.release_child(number);
             }
@@ -270,6 +269,19 @@ impl Core {
         if let Some(own) = self.entry.member_ends.back_mut() {
             own.skipped = true;
         }
+    }
+
+    /// Returns whether a failure has been recorded that triggers the `any-failed` step with these dependencies.
+    fn has_failed_step(&self, tenant: TenantId, workflow: JobId, parents: &[Parent]) -> bool {
+        if !self.has(Feature::AnyFailedCountsOnlyDependencies) {
+            return self
+                .workflow(tenant, workflow)
+                .is_some_and(|row| row.ended.dead + row.ended.expired > 0);
+        }
+        parents
+            .iter()
+            .filter_map(|parent| self.parent_end(tenant, workflow, parent.position))
+            .any(|end| Need::Failed.is_met_by(end.state))
     }
 
     /// Lets a workflow job ignore its ordering key if one of its dependencies is dead and blocks that key. The job

@@ -75,3 +75,31 @@ fn released_step_is_retained_while_its_workflow_can_be_retried() {
     });
     assert_eq!(days_left, [1, 10]);
 }
+
+/// Starts a workflow, and lets the deadline of its blocked last step pass.
+fn expire_last_step(bed: &mut Harness, mut steps: Vec<JobSpec>) {
+    let last = steps.last_mut().unwrap();
+    last.extras.as_mut().unwrap().deadline = 1_000;
+    let id = last.id.0;
+    bed.one(run(steps));
+    bed.now += 1_000;
+    bed.one(Command::Tick);
+    assert_eq!(bed.ended(id).state, JobState::Expired);
+}
+
+#[test]
+fn expired_finally_step_does_not_trigger_any_failed() {
+    use Need::{AnyFailed, Finally};
+    let started = |first: AttemptOutcome| {
+        at_both_levels(|bed| {
+            let handler = [(0, AnyFailed), (1, AnyFailed)];
+            let cleanup = [(0, Finally), (1, Finally), (2, Finally)];
+            expire_last_step(bed, graph(&[&[], &[], &handler, &cleanup]));
+            bed.end(at(0), first.clone());
+            bed.end(at(1), succeeded());
+            bed.started()
+        })
+    };
+    assert_eq!(started(succeeded()), [vec![at(2)], vec![]]);
+    assert_eq!(started(dead()), [vec![at(2)], vec![at(2)]]);
+}

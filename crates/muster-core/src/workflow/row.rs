@@ -18,8 +18,8 @@ pub enum Need {
     Ended = 1,
     /// The job runs only if this dependency becomes dead or expires. Cancellation does not count as a failure.
     Failed = 2,
-    /// The dependency may finish in any state. Once all dependencies have finished, the job runs only if a job of the
-    /// workflow became dead or expired.
+    /// The dependency may finish in any state. Once all dependencies have finished, the job runs only if one of them
+    /// became dead or expired.
     AnyFailed = 3,
     /// The job runs once this dependency has finished, in any state, and cancelling the workflow does not cancel the
     /// job.

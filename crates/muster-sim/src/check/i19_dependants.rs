@@ -1,6 +1,6 @@
 //! I19: a workflow job is unblocked, and given its parents' outcomes, in the log entry in which its last parent
 //! finishes in the required state. It is cancelled in the entry in which a parent finishes in another state. An
-//! `any-failed` step runs exactly if a step has failed, and a `finally` step runs even if its workflow is cancelled.
+//! `any-failed` step runs exactly if a parent has failed, and a `finally` step runs even if its workflow is cancelled.
 //! Checked against the log.
 
 use std::collections::{HashMap, HashSet};
@@ -41,8 +41,6 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let mut jobs: HashMap<Id, Job, Fast> = HashMap::default();
     let requested_cancels: HashSet<Id, Fast> = facts.cancels.iter().map(|cancel| facts.id(cancel.job)).collect();
     let mut cancelled_workflows: HashSet<Id, Fast> = HashSet::default();
-    // The workflows in which a `finally` step has failed. Its deadline can pass while it waits for the other steps.
-    let mut failed_finally: HashSet<Id, Fast> = HashSet::default();
     for (index, entry) in &facts.entries {
         // The jobs to check after this entry. The flag is set if a parent finished in a state other than the required
         // one.
@@ -79,9 +77,6 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     let Some(own) = jobs.get_mut(job) else { continue };
                     own.state = *state;
                     touched.push((*job, false));
-                    if own.condition == Some(Need::Finally) && is_met(Need::Failed, *state) {
-                        failed_finally.insert(own.place.0);
-                    }
                     if state.is_terminal() {
                         for (child, need) in std::mem::take(&mut own.children) {
                             let met = is_met(need, *state);
@@ -138,9 +133,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     condition: Some(Need::AnyFailed),
                     open: 0,
                     ..
-                } if !parent_failed() && !failed_finally.contains(&own.place.0) => {
-                    "is an any-failed step, but continues although no step has failed"
-                }
+                } if !parent_failed() => "is an any-failed step, but continues although no step has failed",
                 Job {
                     state: Blocked,
                     open: 0,
