@@ -225,6 +225,9 @@ features! {
         /// An `any-failed` workflow step runs only if one of its dependencies failed, not if another step with a
         /// condition expired.
         AnyFailedCountsOnlyDependencies,
+        /// An `any-failed` step that expires or is cancelled while it waits for its dependencies does not make its
+        /// workflow retryable.
+        BlockedHandlersNeedNoRetry,
         /// Purging a tenant also removes the state of its rate limiters, which otherwise remains until it expires.
         PurgeResetsLimiters,
         /// The extended retention of a job in debug mode is not metered as storage.

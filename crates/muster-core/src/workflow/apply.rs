@@ -184,6 +184,10 @@ impl Core {
             return;
         };
         let tenant_id = graph.tenant;
+        // A retry runs an `any-failed` step again only together with one of its dependencies.
+        let is_blocked_handler = member.condition() == Some(Need::AnyFailed)
+            && graph.nodes[member.position as usize].pending > 0
+            && self.has(Feature::BlockedHandlersNeedNoRetry);
         for child in graph.waiting_for(member.position) {
             self.parent_ended(member, child, end.state);
         }
@@ -202,7 +206,8 @@ impl Core {
         });
         self.release_parents(member);
         let now = self.meta.now;
-        let needs_retry = self.has(Feature::RetentionForRetries) && end.state.is_redrivable() && !end.skipped;
+        let needs_retry =
+            self.has(Feature::RetentionForRetries) && end.state.is_redrivable() && !end.skipped && !is_blocked_handler;
         let window = if needs_retry {
             self.retention_of(tenant_id, &spec, end.state)
         } else {

@@ -103,3 +103,24 @@ fn expired_finally_step_does_not_trigger_any_failed() {
     assert_eq!(started(succeeded()), [vec![at(2)], vec![]]);
     assert_eq!(started(dead()), [vec![at(2)], vec![at(2)]]);
 }
+
+#[test]
+fn handler_that_finishes_while_blocked_does_not_make_workflow_retryable() {
+    let steps = || graph(&[&[], &[(0, Need::AnyFailed)]]);
+    let retry_days = |finish_handler: &dyn Fn(&mut Harness), outcome: AttemptOutcome| {
+        at_both_levels(|bed| {
+            finish_handler(bed);
+            bed.end(at(0), outcome.clone());
+            assert_ne!(flow(bed).ended_at, 0);
+            flow(bed).retry_window / DAY
+        })
+    };
+    let expire = |bed: &mut Harness| expire_last_step(bed, steps());
+    let cancel = |bed: &mut Harness| {
+        bed.one(run(steps()));
+        bed.cancel(at(1));
+    };
+    assert_eq!(retry_days(&expire, succeeded()), [1, 0]);
+    assert_eq!(retry_days(&cancel, succeeded()), [1, 0]);
+    assert_eq!(retry_days(&expire, dead()), [14, 14]);
+}

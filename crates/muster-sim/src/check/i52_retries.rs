@@ -4,14 +4,14 @@
 //! remove them. Clients' reads, the final scan of all jobs and the deletions in the log are checked.
 //!
 //! The checker derives a lower bound of the time for which a job is needed. It ignores cancelled steps, because the log
-//! does not show whether they were skipped.
+//! does not show whether they were skipped, and expired `any-failed` steps, which need no retry if they were blocked.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use crate::check::Findings;
 use crate::check::departures::{Departures, NEVER, Rules, retention};
 use crate::facts::{End, Facts, Fast};
-use crate::history::{AcceptedJob, BatchEffect, Effect, Id, JobState, Micros, Name};
+use crate::history::{AcceptedJob, BatchEffect, Effect, Id, JobState, Micros, Name, Need};
 
 /// A finished job, and the range of log indexes in which a retry needs it.
 struct Needed<'f> {
@@ -171,6 +171,7 @@ impl<'f> State<'f> {
     fn extend_window(&mut self, job: &AcceptedJob, state: JobState) {
         if let Some(member) = &job.member
             && has_failed(state)
+            && (state == JobState::Dead || job.condition() != Some(Need::AnyFailed))
             && let Some(workflow) = self.workflows.get_mut(&member.workflow)
             && workflow.steps.get(&member.position) == Some(&job.job)
         {
