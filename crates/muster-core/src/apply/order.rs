@@ -13,7 +13,7 @@ impl Core {
         let (Some(queue), Some(order)) = (queue, order) else {
             return Ok(Reply::Done);
         };
-        if let Some(sequence) = self.free_order(order) {
+        if let Some(sequence) = self.free_order(order, false) {
             let digest = text(&self.orders[order].key);
             self.effects.note(Effect::OrderReleased, digest, sequence);
             self.promote(order);

@@ -136,9 +136,6 @@ impl Core {
         if rules.iter().any(|rules| !rules.is_empty()) {
             let at = self.meta.now;
             self.remove_ended(Removed::Released(Box::new(Release { job, at, rules })));
-            if self.has(Feature::ReleasedStepsRetained) {
-                self.retain_released_step(self.tenants[tenant].row.id, job);
-            }
         }
     }
 

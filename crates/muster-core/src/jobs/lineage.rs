@@ -49,6 +49,11 @@ impl JobId {
         Self(both).scattered()
     }
 
+    /// Returns whether the id is a version 8 UUID, as every id is that was derived from another one.
+    pub(crate) fn is_derived(self) -> bool {
+        uuid::Uuid::from_u128(self.0).get_version_num() == 8
+    }
+
     /// Returns a hashed id that is unrelated to this id and to the ids of its redrives.
     fn scattered(self) -> Self {
         Self(xxhash_rust::xxh3::xxh3_128(&self.0.to_le_bytes())).derive_id(1)

@@ -63,7 +63,7 @@ impl Core {
                 last
             };
         };
-        self.free_order(order);
+        self.free_order(order, spec.member().is_some());
         // At the front, a workflow step could wait for a dependency behind it, unless the dependencies returned to their positions too.
         let sequence = if first == 0 && self.has_live_parents(spec) {
             last
@@ -166,8 +166,9 @@ impl Core {
         }
     }
 
-    /// Releases an ordering key that a dead job holds, and returns that job's sequence number.
-    pub(crate) fn free_order(&mut self, number: OrderRef) -> Option<u64> {
+    /// Releases an ordering key that a dead job holds, and returns that job's sequence number. `is_retried` is true if a
+    /// workflow retry replaces the job.
+    pub(crate) fn free_order(&mut self, number: OrderRef, is_retried: bool) -> Option<u64> {
         let order = &mut self.orders[number];
         let (job, sequence) = order.held.take()?;
         let queue = &mut self.queues[order.queue];
@@ -176,6 +177,9 @@ impl Core {
         let tenant = self.tenants[owner].row.id;
         self.entry.events.push(Event::OrderReleased { tenant, job });
         self.start_retention(owner, job);
+        if !is_retried {
+            self.retain_released_step(tenant, job);
+        }
         self.mark_order(number);
         Some(sequence)
     }

@@ -398,12 +398,10 @@ impl Core {
     /// If a dead job that has released its ordering key is the latest run of a workflow step, retains it for as long as
     /// the other steps. Earlier changes to the workflow's retention did not affect the job, because it had no expiry.
     pub(crate) fn retain_released_step(&mut self, tenant: TenantId, job: JobId) {
-        // All runs of a step have the timestamp of their workflow's id.
-        const AFTER_TIMESTAMP: u128 = (1 << 80) - 1;
-        let first = (tenant, JobId(job.0 & !AFTER_TIMESTAMP));
-        let end = (tenant, JobId((job.0 | AFTER_TIMESTAMP).saturating_add(1)));
-        let row = self.workflows.rows.between(first, end).find(|row| row.has_step(job));
-        let time = match row {
+        if !self.has(Feature::ReleasedStepsRetained) {
+            return;
+        }
+        let time = match self.workflow_of_dead_step(tenant, job) {
             None => return,
             Some(row) if row.ended_at == 0 => Millis::MAX,
             Some(row) => row
@@ -411,6 +409,24 @@ impl Core {
                 .saturating_sub(self.meta.now.saturating_sub(row.ended_at)),
         };
         self.retain_steps(vec![job], time);
+    }
+
+    /// Returns the workflow of which the dead job `job` is the latest run of a step.
+    fn workflow_of_dead_step(&self, tenant: TenantId, job: JobId) -> Option<&WorkflowRow> {
+        // A first run has the timestamp of its workflow's id. The id of a rerun is derived and has no timestamp.
+        const AFTER_TIMESTAMP: u128 = (1 << 80) - 1;
+        let first = (tenant, JobId(job.0 & !AFTER_TIMESTAMP));
+        let end = (tenant, JobId((job.0 | AFTER_TIMESTAMP).saturating_add(1)));
+        let found = self
+            .workflows
+            .rows
+            .between(first, end)
+            .find(|row| row.has_first_run(job));
+        if found.is_some() || !job.is_derived() {
+            return found;
+        }
+        self.workflows(tenant, None)
+            .find(|row| (row.ended_at == 0 || row.ended.dead > 0) && row.has_rerun(job))
     }
 
     /// Removes the workflows of a tenant that is being purged and has no live jobs left.

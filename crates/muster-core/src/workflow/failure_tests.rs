@@ -76,6 +76,38 @@ fn released_step_is_retained_while_its_workflow_can_be_retried() {
     assert_eq!(days_left, [1, 10]);
 }
 
+#[test]
+fn released_rerun_is_retained_while_its_workflow_runs() {
+    let is_held = at_both_levels(|bed| {
+        let first = hold_key(bed);
+        bed.end(at(1), succeeded());
+        let id = first.spec.id.retried();
+        let mut spec = first.redriven(id, 1, u64::MAX, bed.core.level());
+        spec.extras.get_or_insert_default().member = first.spec.member().cloned().map(Box::new);
+        let mut other = graph(&[&[], &[]]).remove(1);
+        other.id = other.id.retried();
+        let retry = WorkflowRetry {
+            tenant: "default".into(),
+            id: flow(bed).id,
+            retries: 0,
+            jobs: vec![spec, other],
+            revives: vec![Some(first.spec.id), None],
+            ended: EndCounts::default(),
+            parents: vec![],
+            reruns: vec![1, 1],
+            replaces: 0,
+            staged: vec![],
+        };
+        let reply = bed.one(WorkflowCommand::Retry(Box::new(retry)).into());
+        assert_eq!(reply, Reply::WorkflowRetried { jobs: 2 });
+        bed.end(id.0, dead());
+        let mut holder = bed.ended(id.0);
+        release_key(bed, &mut holder);
+        holder.leaves_at > HELD
+    });
+    assert_eq!(is_held, [false, true]);
+}
+
 /// Starts a workflow, and lets the deadline of its blocked last step pass.
 fn expire_last_step(bed: &mut Harness, mut steps: Vec<JobSpec>) {
     let last = steps.last_mut().unwrap();

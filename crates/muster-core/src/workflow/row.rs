@@ -146,14 +146,18 @@ impl WorkflowRow {
         (0..reruns).fold(self.id.member(position), |id, _| id.retried())
     }
 
-    /// Returns whether `job` is known to be the latest run of one of the workflow's steps.
-    pub(super) fn has_step(&self, job: JobId) -> bool {
-        if self.retries == 0 {
-            // The first runs have consecutive ids.
-            let position = job.0.wrapping_sub(self.step(0).0) as u32;
-            return position < self.jobs && self.step(position) == job;
-        }
-        self.tracks_runs() && (0..self.jobs).any(|position| self.step(position) == job)
+    /// Returns whether `job` is the first and only run of one of the workflow's steps.
+    pub(super) fn has_first_run(&self, job: JobId) -> bool {
+        // The first runs have consecutive ids.
+        let position = job.0.wrapping_sub(self.id.member(0).0) as u32;
+        position < self.jobs && self.tracks_runs() && self.step(position) == job
+    }
+
+    /// Returns whether `job` is the latest run of a step that a retry has run again.
+    pub(super) fn has_rerun(&self, job: JobId) -> bool {
+        (0..)
+            .zip(&self.reruns)
+            .any(|(position, reruns)| *reruns > 0 && self.step(position) == job)
     }
 
     pub(super) fn steps(&self) -> Vec<JobId> {
