@@ -42,6 +42,20 @@ class Floor(BaseModel, extra="allow"):
     squares: dict[str, Square | None] = Field(alias="Squares")
 
 
+@dataclass
+class Totals:
+    failed: int = 0
+
+
+class Counts(BaseModel, extra="forbid"):
+    failed: int = 0
+    cache: int = Field(default=0, exclude=True)
+
+
+class DetailedCounts(Counts):
+    skipped: int
+
+
 FLOOR = Floor(Squares={"a": Square(side=2), "b": None}, room="hall")
 
 
@@ -72,6 +86,7 @@ def run(annotation, value):
         (list[Point | Pixel], [Point(1), Pixel(2, "a"), Sprite(3, "b", 9)], [Point(1), Pixel(2, "a"), Pixel(3, "b")]),
         (Square, Square(side=2), Square(side=2)),
         (Square, Tile(side=2, glazed=True), Square(side=2)),
+        (Counts, DetailedCounts(failed=1, skipped=2), Counts(failed=1)),
         (Floor, FLOOR, FLOOR),
         (bytes | None, b"a", b"a"),
         (bytes | None, b"null", b"null"),
@@ -85,6 +100,11 @@ def run(annotation, value):
 def test_result_is_read_as_its_annotation(caplog, annotation, value, expected):
     assert run(annotation, value)[1] == expected
     assert not caplog.records
+
+
+@pytest.mark.parametrize("annotation", [Totals, Totals | None, Counts])
+def test_unrelated_object_is_not_read_as_the_defaults_of_a_class(annotation):
+    assert run(annotation, {"failures": 3}) == (b'{"failures":3}', muster.DecodeError)
 
 
 def test_stored_result_includes_the_fields_of_a_subclass():

@@ -60,6 +60,14 @@ def key_types(model: Any) -> dict[str, Any]:
     return hints
 
 
+def written_keys(model: Any) -> set[str]:
+    """Returns the JSON keys that every instance of the model has."""
+    fields = model.model_fields.items()
+    return {
+        _written_key(name, each) for name, each in fields if not (each.exclude or getattr(each, "exclude_if", None))
+    }
+
+
 def _written_key(name: str, field: Any) -> str:
     return field.serialization_alias or name
 

@@ -96,9 +96,22 @@ def _prune(value: Any, annotation: Any) -> Any:
     if origin in MAPPINGS and arguments:
         return {key: _prune(item, arguments[-1]) for key, item in value.items()}
     if _models.is_model_class(origin):
-        hints, is_closed = _models.key_types(origin), origin.model_config.get("extra") == "forbid"
+        hints = _models.key_types(origin)
     elif is_record(origin):
-        hints, is_closed = field_types(origin, arguments), dataclasses.is_dataclass(origin)
+        hints = field_types(origin, arguments)
     else:
         return value
-    return {key: _prune(item, hints.get(key, Any)) for key, item in value.items() if key in hints or not is_closed}
+    drops = _is_closed_instance(value, origin)
+    return {key: _prune(item, hints.get(key, Any)) for key, item in value.items() if key in hints or not drops}
+
+
+def _is_closed_instance(value: dict[str, Any], origin: Any) -> bool:
+    """Whether the class rejects unknown fields, and `value` has every field that an instance of the class writes.
+
+    Any other object would be reduced to the defaults of the class, which would hide that it has the wrong type.
+    """
+    if _models.is_model_class(origin):
+        return origin.model_config.get("extra") == "forbid" and _models.written_keys(origin) <= value.keys()
+    return dataclasses.is_dataclass(origin) and all(
+        field.name in value for field in dataclasses.fields(origin) if field.init
+    )
