@@ -189,6 +189,15 @@ def head(self, directory, action, crash=False):
     return action
 
 
+@app.task(bind=True)
+def poll(self, path, remaining):
+    """Retries without using up `max_retries`."""
+    append(path, remaining)
+    if remaining:
+        self.request.retries = 0
+        raise self.retry((path, remaining - 1), countdown=0)
+
+
 @signals.task_postrun.connect
 def crash_before_report(task, kwargs, **_):
     if kwargs.get("crash") and not (task.request.delivery_info["redelivered"] or task.request.retries):

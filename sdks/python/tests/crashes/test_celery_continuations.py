@@ -100,6 +100,13 @@ def test_chain_can_be_sent_twice_with_the_same_task_ids(site, tmp_path):
     assert sorted(runs(tmp_path / "steps")) == ["first", "first", "second", "second"]
 
 
+def test_task_that_resets_its_retry_count_keeps_retrying(site, tmp_path):
+    (site.poll.si(str(tmp_path / "steps"), 3) | step(site, "next")).delay()
+    with site.worker():
+        wait_until_idle(site)
+    assert runs(tmp_path / "steps") == ["3", "2", "1", "0", "next"]
+
+
 def test_tasks_wait_while_their_tenant_is_suspended(cluster, site, tmp_path):
     results = [(head(site, action) | step(site, action)).delay() for action in ("return", "retry", "progress")]
     with site.worker("--concurrency=3") as worker:

@@ -56,7 +56,10 @@ def keys_of(channel: Any, request: Any, message: dict[str, Any], queues: list[st
     # Each attempt gives a nested chord a new group id. Redis would never complete a header that mixes two of them.
     steps = [{"chord": sent.chord, "group_id": sent.group}, *(step["options"] for step in sent.chain or ())]
     groups = [step.get("group_id") for step in steps if step.get("chord")]
-    identity = origin_of(request), task, sent.task, _generation(sent), groups
+    # A task can reset `request.retries`, so only the job that sends a retry distinguishes it from earlier ones.
+    is_retry = task == request.id and _generation(sent)[0] == _generation(request)[0]
+    sender = request.properties[_message.ATTEMPT]["id"] if is_retry else None
+    identity = origin_of(request), sender, task, sent.task, _generation(sent), groups
     return [f"celery.next:{hashlib.sha256(repr((identity, queue)).encode()).hexdigest()[:32]}" for queue in queues]
 
 
