@@ -198,6 +198,19 @@ def poll(self, path, remaining):
         raise self.retry((path, remaining - 1), countdown=0)
 
 
+@app.task(bind=True)
+def split(self, items):
+    """Returns the first item, and sends a retry for each other item."""
+    for item in items[1:]:
+        self.retry(([item],), countdown=0, throw=False)
+    return items[0]
+
+
+@app.task
+def note_result(result, path):
+    append(path, result)
+
+
 @signals.task_postrun.connect
 def crash_before_report(task, kwargs, **_):
     if kwargs.get("crash") and not (task.request.delivery_info["redelivered"] or task.request.retries):

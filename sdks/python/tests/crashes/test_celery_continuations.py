@@ -107,6 +107,13 @@ def test_task_that_resets_its_retry_count_keeps_retrying(site, tmp_path):
     assert runs(tmp_path / "steps") == ["3", "2", "1", "0", "next"]
 
 
+def test_task_can_continue_after_sending_a_retry(site, tmp_path):
+    (site.split.s(["a", "b", "c"]) | site.note_result.s(str(tmp_path / "steps"))).delay()
+    with site.worker():
+        wait_until_idle(site)
+    assert sorted(runs(tmp_path / "steps")) == ["a", "b", "c"]
+
+
 def test_tasks_wait_while_their_tenant_is_suspended(cluster, site, tmp_path):
     results = [(head(site, action) | step(site, action)).delay() for action in ("return", "retry", "progress")]
     with site.worker("--concurrency=3") as worker:

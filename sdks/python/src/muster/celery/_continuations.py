@@ -46,6 +46,14 @@ def origin_of(request: Any) -> str:
     return str(request.properties.get(ORIGIN) or request.properties[_message.ATTEMPT]["id"])
 
 
+def pass_origin(request: Any, message: dict[str, Any]) -> None:
+    """Gives the origin to a successor. A task can continue after `retry(throw=False)`, so it gets another origin."""
+    origin = message["properties"][ORIGIN] = origin_of(request)
+    request.properties[ORIGIN] = str(
+        uuid.uuid5(uuid.NAMESPACE_OID, origin + request.properties[_message.ATTEMPT]["id"])
+    )
+
+
 def keys_of(channel: Any, request: Any, message: dict[str, Any], queues: list[str]) -> list[str]:
     """Returns the idempotency key of a continuation in each queue."""
     sent = _message.context_of_unsent(channel, message)

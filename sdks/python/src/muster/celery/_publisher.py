@@ -46,9 +46,9 @@ def _enqueue(channel: Any, config: Config, message: dict[str, Any], queues: list
     connection, request = config.client._connection, current_request()
     callback = request is not None and _continuations.is_sending_callback()
     successor = request is not None and not callback and _continuations.is_successor(request, headers)
-    if successor:
-        message["properties"][_continuations.ORIGIN] = _continuations.origin_of(request)
     keys = _continuations.keys_of(channel, request, message, queues) if callback or successor else [None] * len(queues)
+    if successor:
+        _continuations.pass_origin(request, message)
     digest = hash((str(headers["id"]), headers["task"], headers.get("retries"), message["body"], *queues))
     earlier = _unconfirmed.pop(digest, None)
     ids = earlier or [check.new_id() for _ in queues]
