@@ -114,6 +114,17 @@ def test_task_can_continue_after_sending_a_retry(site, tmp_path):
     assert sorted(runs(tmp_path / "steps")) == ["a", "b", "c"]
 
 
+@pytest.mark.parametrize("action", ["retry", "replace"])
+def test_replay_of_a_successor_sends_its_next_step(site, tmp_path, action):
+    (tmp_path / "release").touch()
+    result = (head(site, action) | step(site, "next")).delay()
+    with site.worker():
+        wait_until_idle(site)
+        site.handle(result.parent).replay()
+        wait_until_idle(site)
+    assert runs(tmp_path / "steps").count("next") == 2
+
+
 def test_tasks_wait_while_their_tenant_is_suspended(cluster, site, tmp_path):
     results = [(head(site, action) | step(site, action)).delay() for action in ("return", "retry", "progress")]
     with site.worker("--concurrency=3") as worker:

@@ -16,10 +16,9 @@ from celery.app import amqp
 
 from . import _message
 from ._attempts import attempt_of
+from ._message import ORIGIN
 
 CHORD_UNLOCK = "celery.chord_unlock"
-#: The message property that passes the origin on to a retry or a replacement.
-ORIGIN = "muster_origin"
 
 
 def is_sending_callback() -> bool:

@@ -15,7 +15,7 @@ from .. import _json
 from .._codec import Codec
 from .._errors import DecodeError
 from .._frameworks import kind_of
-from .._options import NewJob, Priority
+from .._options import REPLAY_KEY, NewJob, Priority
 from .._proto import jobs_pb2
 from .._proto import workers_pb2 as pb
 from .._values import MONTH
@@ -24,6 +24,8 @@ from .._values import MONTH
 VERSION = 5_000
 #: The message property that identifies the attempt to the result backend, which runs in a pool process.
 ATTEMPT = "muster_attempt"
+#: The message property that passes the origin on to a retry or a replacement. See `_continuations`.
+ORIGIN = "muster_origin"
 
 # An exception is final. Only the loss of a pool process leads to another attempt.
 _ATTEMPTS = 3
@@ -72,7 +74,11 @@ def from_job(job: pb.LeasedJob, codec: Codec) -> dict[str, Any]:
     attempt.update(lost=False, checked_at=time.monotonic())
     # A requeued attempt does not count, so it leaves a checkpoint instead.
     redelivered = job.attempt > 1 or bool(job.checkpoint)
-    return decode(job.payload, codec, redelivered, delivery_tag=job.fence, **{ATTEMPT: attempt})
+    message = decode(job.payload, codec, redelivered, delivery_tag=job.fence, **{ATTEMPT: attempt})
+    if REPLAY_KEY in job.metadata:
+        # The messages of a replay are not duplicates of those that the original job sent.
+        message["properties"].pop(ORIGIN, None)
+    return message
 
 
 def context_of_unsent(channel: Any, message: dict[str, Any]) -> Any:
