@@ -125,6 +125,14 @@ def test_replay_of_a_successor_sends_its_next_step(site, tmp_path, action):
     assert runs(tmp_path / "steps").count("next") == 2
 
 
+def test_members_of_a_group_can_share_a_task_id(site, tmp_path):
+    members = group([step(site, line).set(task_id="shared") for line in ("left", "right")])
+    (step(site, "first") | members).delay()
+    with site.worker():
+        wait_until_idle(site)
+    assert sorted(runs(tmp_path / "steps")) == ["first", "left", "right"]
+
+
 def test_tasks_wait_while_their_tenant_is_suspended(cluster, site, tmp_path):
     results = [(head(site, action) | step(site, action)).delay() for action in ("return", "retry", "progress")]
     with site.worker("--concurrency=3") as worker:

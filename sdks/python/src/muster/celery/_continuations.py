@@ -66,7 +66,7 @@ def keys_of(channel: Any, request: Any, message: dict[str, Any], queues: list[st
     # A task can reset `request.retries`, so only the job that sends a retry distinguishes it from earlier ones.
     is_retry = task == request.id and _generation(sent)[0] == _generation(request)[0]
     sender = request.properties[_message.ATTEMPT]["id"] if is_retry else None
-    identity = origin_of(request), sender, task, sent.task, _generation(sent), groups
+    identity = origin_of(request), sender, task, sent.task, sent.group_index, _generation(sent), groups
     return [f"celery.next:{hashlib.sha256(repr((identity, queue)).encode()).hexdigest()[:32]}" for queue in queues]
 
 
