@@ -211,6 +211,15 @@ def note_result(result, path):
     append(path, result)
 
 
+@app.task(bind=True)
+def freeze_worker(self, path):
+    """The first run stops the worker's main process, and never returns."""
+    if not self.request.delivery_info["redelivered"]:
+        os.kill(os.getppid(), signal.SIGSTOP)
+        append(path, "frozen")
+        signal.pause()
+
+
 @signals.task_postrun.connect
 def crash_before_report(task, kwargs, **_):
     if kwargs.get("crash") and not (task.request.delivery_info["redelivered"] or task.request.retries):

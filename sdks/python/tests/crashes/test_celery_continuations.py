@@ -79,6 +79,21 @@ def test_worker_that_lost_its_leases_does_not_repeat_later_steps(site, tmp_path)
     assert (runs(tmp_path / "runs").count("retry once"), raised.state) == (2, "SUCCESS")
 
 
+def test_time_limit_after_a_lost_lease_is_not_a_failure(site, tmp_path):
+    errback = step(site, "error callback")
+    result = site.freeze_worker.apply_async((str(tmp_path / "steps"),), time_limit=5, link_error=errback)
+    with site.worker(lease=5) as frozen:
+        eventually(lambda: runs(tmp_path / "steps"))
+        with site.worker():
+            wait_until_idle(site)
+            frozen.process.send_signal(signal.SIGCONT)
+            frozen.wait_for_log("time limit")
+            frozen.terminate()
+            frozen.wait()
+            wait_until_idle(site)
+    assert (result.state, runs(tmp_path / "steps")) == ("SUCCESS", ["frozen"])
+
+
 def test_process_that_is_lost_after_sending_does_not_repeat_later_steps(site, tmp_path):
     (tmp_path / "release").touch()
     # Storing a result would finish the job before the crash.

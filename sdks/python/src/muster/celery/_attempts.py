@@ -35,11 +35,11 @@ def has_lost_lease(connection: Connection) -> bool:
     if attempt is None:
         return False
     if not attempt["lost"] and time.monotonic() - attempt["checked_at"] >= _CHECK_SECONDS:
-        attempt.update(lost=_is_lost(connection, attempt), checked_at=time.monotonic())
+        attempt.update(lost=is_lost(connection, attempt), checked_at=time.monotonic())
     return bool(attempt["lost"])
 
 
-def _is_lost(connection: Connection, attempt: dict[str, Any]) -> bool:
+def is_lost(connection: Connection, attempt: dict[str, Any]) -> bool:
     request = pb.GetJobRequest(id=attempt["id"])
     try:
         response = outlast_outage(connection, lambda: run(connection.call(request, pb.GetJobResponse)))

@@ -19,8 +19,10 @@ from celery.worker import state
 from kombu.transport import virtual
 
 from .._connection import Connection
+from ._attempts import is_lost
 from ._errors import LeaseLost, TransientError
 from ._leases import Lease
+from ._message import ATTEMPT
 from ._outages import handling_task, log
 from ._records import is_unavailable
 
@@ -87,7 +89,7 @@ class _Tracker:
     def __init__(self, request: Any) -> None:
         self._request = request
         self._lease: Lease = request.message.lease
-        self._timed_out_in_outage = False
+        self._ignores_time_limit = False
         self._revoked, request.revoked = request.revoked, self.revoked
         self._on_success, request.on_success = request.on_success, self.on_success
         self._on_failure, request.on_failure = request.on_failure, self.on_failure
@@ -132,7 +134,7 @@ class _Tracker:
 
     def on_timeout(self, soft: bool, timeout: float) -> None:
         """For the hard time limit, the pool calls this after `on_failure`."""
-        if not self._timed_out_in_outage:
+        if not self._ignores_time_limit:
             with handling_task():
                 self._on_timeout(soft, timeout)
 
@@ -156,7 +158,7 @@ class _Tracker:
 
     def _run_again(self, error: BaseException, raised_by_task: bool) -> bool:
         """Finishes the attempt if the error is not the task's result."""
-        lease, name = self._lease, self._request.humaninfo()
+        lease, message, name = self._lease, self._request.message, self._request.humaninfo()
         process_lost = isinstance(error, PROCESS_ERRORS) and not raised_by_task
         time_limit = isinstance(error, TimeLimitExceeded) and not raised_by_task
         reason: object = error if isinstance(error, Reject) else None
@@ -168,9 +170,13 @@ class _Tracker:
         elif process_lost and lease.job.attempt < lease.job.max_attempts:
             log.error("Task %s lost its process and will run again: %s", name, error)
             lease.fail(type(error).__name__, str(error), retry=True, crashed=True)
-        elif time_limit and is_unavailable(self._request.message.connection):
+        elif time_limit and is_unavailable(message.connection):
             log.warning("Task %s reached its time limit while the cluster was unavailable, and will run again", name)
-            self._timed_out_in_outage = True
+            self._ignores_time_limit = True
+            lease.hand_back()
+        elif time_limit and is_lost(message.connection, message.properties[ATTEMPT]):
+            log.warning("Task %s reached its time limit after it lost its lease, so the failure is discarded", name)
+            self._ignores_time_limit = True
             lease.hand_back()
         elif isinstance(reason, TransientError):
             log.warning("Task %s cannot send its retry, next step or result, and will run again: %s", name, reason)
