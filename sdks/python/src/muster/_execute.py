@@ -59,18 +59,24 @@ async def aexecute(app: App, handler: Handler, context: Context) -> Any:
         CURRENT.reset(token)
 
 
-def success_report(handler: Handler, context: Context, result: Any) -> pb.AttemptReport:
-    """Raises a `Permanent` error if the result cannot be stored."""
-    report = pb.AttemptReport(job_id=context.id, fence=context.fence)
-    report.succeeded.SetInParent()
+def encode_result(context: Context, result: Any, kind: str, annotation: Any) -> bytes:
+    """Returns the result as it is stored. Raises a `Permanent` error if it cannot be stored."""
     try:
-        data = _results.encode(handler.kind, result, handler.result_type)
+        data = _results.encode(kind, result, annotation)
     except InvalidArgument as error:
         raise ResultInvalid(str(error)) from None
     if data:
         data = context._codec.encrypt_result(context.id, data)
         if len(data) > DATA_BYTES_MAX:
             raise ResultTooLarge(f"the result has {len(data)} bytes; the limit is {DATA_BYTES_MAX}")
+    return data
+
+
+def success_report(handler: Handler, context: Context, result: Any) -> pb.AttemptReport:
+    """Raises a `Permanent` error if the result cannot be stored."""
+    report = pb.AttemptReport(job_id=context.id, fence=context.fence)
+    report.succeeded.SetInParent()
+    if data := encode_result(context, result, handler.kind, handler.result_type):
         report.succeeded.result = data
     if context._children:
         report.succeeded.children.extend(context._children)

@@ -19,6 +19,11 @@ TASKS = {
         "QUEUES": ["retrying"],
         "OPTIONS": {"client": _CLIENT, "job": {"max_attempts": 2}},
     },
+    "brief": {
+        "BACKEND": "muster.django.Backend",
+        "QUEUES": ["brief"],
+        "OPTIONS": {"client": _CLIENT, "job": {"timeout": "2s"}},
+    },
     "outbox": {"BACKEND": "muster.django.Backend", "OPTIONS": {"client": _CLIENT, "outbox": {"database": "orders"}}},
     "immediate": {"BACKEND": "django.tasks.backends.immediate.ImmediateBackend"},
 }

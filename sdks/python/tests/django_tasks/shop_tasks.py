@@ -46,3 +46,18 @@ def flaky(context):
 def block(directory):
     Path(directory, f"started-{os.getpid()}").touch()
     eventually(Path(directory, "release").exists)
+
+
+@task
+def text(length):
+    return "x" * length
+
+
+@task(backend="brief", queue_name="brief")
+def outlive_timeout(path, raises):
+    """Finishes after its timeout, and creates the file `path` if that sends `task_finished`."""
+    job = muster.current()
+    task_finished.connect(lambda task_result, **_: task_result.id == job.id and Path(path).touch(), weak=False)
+    eventually(lambda: job.stop_reason)
+    if raises:
+        raise Declined("too late")

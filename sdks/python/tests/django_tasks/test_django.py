@@ -76,6 +76,21 @@ def test_failure_is_a_dead_job(client):
     assert "signal FAILED" in job.history[0].log
 
 
+def test_result_that_cannot_be_stored_is_signalled_as_a_failure(client):
+    job = client.handle(finished(shop.text.enqueue(100_000)).id).get()
+    assert (job.state, job.error.type) == ("dead", "ResultTooLarge")
+    assert [line for line in job.history[0].log if line.startswith("signal")] == ["signal RUNNING", "signal FAILED"]
+
+
+def test_attempt_that_lost_its_lease_is_not_signalled(cluster, tmp_path):
+    results = [shop.outlive_timeout.enqueue(str(tmp_path / "signalled"), raises) for raises in (False, True)]
+    with start_worker(cluster, "--backend=brief", "--concurrency=1"):
+        assert [finished(result).status for result in results] == [TaskResultStatus.FAILED] * 2
+        # This task gets the only slot after the others have returned.
+        finished(shop.add.using(backend="brief", queue_name="brief").enqueue(1, 2))
+    assert not (tmp_path / "signalled").exists()
+
+
 @pytest.mark.parametrize(
     ("number", "priority"), [(51, "critical"), (50, "high"), (0, "normal"), (-50, "low"), (-51, "bulk")]
 )

@@ -19,7 +19,7 @@ from django.utils.json import normalize_json
 
 from .._app import App
 from .._context import Context
-from .._execute import ERROR_CLASS
+from .._execute import ERROR_CLASS, encode_result
 from .._outcomes import Permanent, Snooze, Stopped, Throttled
 from ._backend import VERSION, Backend, update
 
@@ -76,8 +76,7 @@ def _start(backend: Backend, job: Context) -> TaskResult:
 
 
 def _run(result: TaskResult, job: Context) -> Any:
-    sender = type(result.task.get_backend())
-    task_started.send_robust(sender, task_result=result)
+    task_started.send_robust(type(result.task.get_backend()), task_result=result)
     context = [TaskContext(task_result=result)] if result.task.takes_context else []
     try:
         value = normalize_json(result.task.call(*context, *result.args, **result.kwargs))
@@ -85,14 +84,29 @@ def _run(result: TaskResult, job: Context) -> Any:
         raise
     except BaseException as error:
         if job.attempt >= job.max_attempts or isinstance(error, Permanent):
-            trace = "".join(traceback.format_exception(error))
-            result.errors.append(TaskError(exception_class_path=_class_path(error), traceback=trace))
-            update(result, status=TaskResultStatus.FAILED, finished_at=timezone.now())
-            task_finished.send_robust(sender, task_result=result)
+            _fail(result, job, error)
         raise
-    update(result, status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now(), _return_value=value)
-    task_finished.send_robust(sender, task_result=result)
+    try:
+        encode_result(job, value, job.kind, Any)
+    except Permanent as error:
+        # The worker fails the job with the same error when it receives the value.
+        _fail(result, job, error)
+    else:
+        _finish(result, job, status=TaskResultStatus.SUCCESSFUL, _return_value=value)
     return value
+
+
+def _fail(result: TaskResult, job: Context, error: BaseException) -> None:
+    trace = "".join(traceback.format_exception(error))
+    result.errors.append(TaskError(exception_class_path=_class_path(error), traceback=trace))
+    _finish(result, job, status=TaskResultStatus.FAILED)
+
+
+def _finish(result: TaskResult, job: Context, **fields: Any) -> None:
+    """Sends `task_finished`, unless the cluster will discard the attempt's outcome."""
+    if job.stop_reason != "lease_lost":
+        update(result, finished_at=timezone.now(), **fields)
+        task_finished.send_robust(type(result.task.get_backend()), task_result=result)
 
 
 def _class_path(error: BaseException) -> str:
