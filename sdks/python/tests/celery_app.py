@@ -182,7 +182,7 @@ def head(self, directory, action, crash=False):
         raise Declined("card declined")
     if (action == "retry" and not self.request.retries) or (action == "retry once" and first):
         raise self.retry(countdown=0)
-    if action == "replace":
+    if action == "replace" or (action == "replace once" and first):
         return self.replace(note.si(path=path, line="replacement"))
     if action == "replace with chord":
         return self.replace(chord([note.si(path=path, line="new header")], note.si(path=path, line="new body")))

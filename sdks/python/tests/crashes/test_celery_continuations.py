@@ -148,6 +148,26 @@ def test_members_of_a_group_can_share_a_task_id(site, tmp_path):
     assert sorted(runs(tmp_path / "steps")) == ["first", "left", "right"]
 
 
+def test_callbacks_can_share_a_task_id(site, tmp_path):
+    def callback(line):
+        return step(site, line).set(task_id="shared")
+
+    (step(site, "first").set(link=[callback("callback")]) | callback("next")).delay()
+    with site.worker():
+        wait_until_idle(site)
+    assert sorted(runs(tmp_path / "steps")) == ["callback", "first", "next"]
+
+
+def test_next_step_runs_once_if_only_the_lost_run_replaces_itself(site, tmp_path):
+    (tmp_path / "release").touch()
+    first = head(site, "replace once", crash=True).set(ignore_result=True)
+    (first | step(site, "next")).apply_async()
+    with site.worker():
+        wait_until_idle(site)
+    assert runs(tmp_path / "runs") == ["replace once"] * 2
+    assert sorted(runs(tmp_path / "steps")) == ["next", "replacement"]
+
+
 def test_tasks_wait_while_their_tenant_is_suspended(cluster, site, tmp_path):
     results = [(head(site, action) | step(site, action)).delay() for action in ("return", "retry", "progress")]
     with site.worker("--concurrency=3") as worker:
@@ -218,3 +238,15 @@ def test_chord_waits_for_a_full_quota(cluster, site):
         eventually(lambda: worker.log().count("QUOTA_EXCEEDED") > CELERY_TRIES)
         cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "none")
         assert result.get(**WAIT) == 3
+
+
+def test_error_callback_waits_for_a_full_quota(cluster, site, tmp_path):
+    # Celery sends an error callback as a task if it takes only the task id.
+    result = site.decline.apply_async(link_error=site.note_result.s(path=str(tmp_path / "steps")))
+    handle = site.handle(result)
+    cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "1")
+    with site.worker(**IMPATIENT) as worker:
+        eventually(lambda: "slot is blocked" in worker.log() or handle.get().finished)
+        cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "none")
+        wait_until_idle(site)
+    assert (handle.get().error.type, runs(tmp_path / "steps")) == ("Declined", [result.id])

@@ -2,12 +2,14 @@
 
 A *continuation* is a callback, the next step of a chain, the body of a chord, a retry, or a replacement that takes over
 the task's id. Its idempotency key combines its task id with the *origin* of the sending task, which is the id of that
-task's first job. The task id alone is not sufficient, because an application may send it twice on purpose.
+task's first job. The task id alone is not sufficient, because an application may send it twice on purpose. Messages of
+the same attempt are never duplicates of each other.
 """
 
 from __future__ import annotations
 
 import hashlib
+import traceback
 import uuid
 from typing import Any
 
@@ -32,9 +34,12 @@ def is_successor(request: Any, headers: dict[str, Any]) -> bool:
     return bool(headers["id"] == request.id and _generation(headers) > _generation(request))
 
 
-def is_chord_control(request: Any, callback: bool) -> bool:
-    """Whether Celery may be completing a chord, in which case any error from the transport would fail that chord."""
-    return bool(request.task == CHORD_UNLOCK or (callback and request.chord))
+def must_not_fail(request: Any, callback: bool) -> bool:
+    """Whether an error from the transport would fail a chord or lose an error callback."""
+    if request.task == CHORD_UNLOCK or (callback and request.chord):
+        return True
+    # Celery does not mark error callbacks, and has no signal that precedes them.
+    return any(frame.f_code.co_name == "_call_task_errbacks" for frame, _ in traceback.walk_stack(None))
 
 
 def _generation(fields: Any) -> tuple[int, int]:
@@ -53,8 +58,8 @@ def pass_origin(request: Any, message: dict[str, Any]) -> None:
     )
 
 
-def keys_of(channel: Any, request: Any, message: dict[str, Any], queues: list[str]) -> list[str]:
-    """Returns the idempotency key of a continuation in each queue."""
+def identify(channel: Any, request: Any, message: dict[str, Any]) -> str:
+    """Returns a value that is the same when another run of the request's task sends the same continuation."""
     sent = _message.context_of_unsent(channel, message)
     task = sent.id
     if sent.task == CHORD_UNLOCK and task != request.id:
@@ -66,8 +71,26 @@ def keys_of(channel: Any, request: Any, message: dict[str, Any], queues: list[st
     # A task can reset `request.retries`, so only the job that sends a retry distinguishes it from earlier ones.
     is_retry = task == request.id and _generation(sent)[0] == _generation(request)[0]
     sender = request.properties[_message.ATTEMPT]["id"] if is_retry else None
-    identity = origin_of(request), sender, task, sent.task, sent.group_index, _generation(sent), groups
-    return [f"celery.next:{hashlib.sha256(repr((identity, queue)).encode()).hexdigest()[:32]}" for queue in queues]
+    # The next step is the same whether the task sends it or its replacement does.
+    generation = _generation(sent) if task == request.id else None
+    return repr((origin_of(request), sender, task, sent.task, generation, groups))
+
+
+def keys_of(request: Any, identity: str, queues: list[str]) -> list[str]:
+    """Returns the idempotency key of a continuation in each queue."""
+    earlier = _sent(request).get(identity, 0)
+    digests = (hashlib.sha256(repr((identity, earlier, queue)).encode()).hexdigest() for queue in queues)
+    return [f"celery.next:{digest[:32]}" for digest in digests]
+
+
+def count_sent(request: Any, identity: str) -> None:
+    _sent(request)[identity] = _sent(request).get(identity, 0) + 1
+
+
+def _sent(request: Any) -> dict[str, int]:
+    """Returns how often the attempt has sent each continuation."""
+    counts: dict[str, int] = request.properties[_message.ATTEMPT].setdefault("sent", {})
+    return counts
 
 
 def _with_ids(signature: dict[str, Any], seed: str) -> dict[str, Any]:

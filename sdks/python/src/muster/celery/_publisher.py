@@ -46,7 +46,8 @@ def _enqueue(channel: Any, config: Config, message: dict[str, Any], queues: list
     connection, request = config.client._connection, current_request()
     callback = request is not None and _continuations.is_sending_callback()
     successor = request is not None and not callback and _continuations.is_successor(request, headers)
-    keys = _continuations.keys_of(channel, request, message, queues) if callback or successor else [None] * len(queues)
+    identity = _continuations.identify(channel, request, message) if callback or successor else None
+    keys = _continuations.keys_of(request, identity, queues) if identity else [None] * len(queues)
     if successor:
         _continuations.pass_origin(request, message)
     digest = hash((str(headers["id"]), headers["task"], headers.get("retries"), message["body"], *queues))
@@ -68,17 +69,18 @@ def _enqueue(channel: Any, config: Config, message: dict[str, Any], queues: list
             config.client.enqueue_many(jobs, atomic=True)
         except ClusterError as error:
             uncertain |= isinstance(error, OutcomeUnknown)
-            raise
+            # In a conflict, an earlier publish took effect, and differs only in details such as `eta` or a result.
+            if not ((earlier or identity) and error.reason == "JOB_CONFLICT"):
+                raise
+        if identity:
+            _continuations.count_sent(request, identity)
 
     try:
-        outlast_outage(connection, send, request is not None and _continuations.is_chord_control(request, callback))
+        outlast_outage(connection, send, request is not None and _continuations.must_not_fail(request, callback))
     except ClusterError as error:
-        if (earlier or callback or successor) and error.reason == "JOB_CONFLICT":
-            # An earlier publish took effect. This message differs from it in details such as `eta` or a result.
-            return
         if error.reason in _TOO_LARGE:
             raise InvalidArgument("payload", f"task {headers['task']} is too large: {error.message}") from None
-        if (callback or successor) and is_backlog_full(error):
+        if identity and is_backlog_full(error):
             # The task frees its slot, so that other tasks can reduce the backlog, and runs again later.
             raise Reject(TransientError(explain(error))) from error
         if not uncertain:
