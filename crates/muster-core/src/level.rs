@@ -234,6 +234,8 @@ features! {
         UnmeteredDebugRetention,
         /// The error for a job's first lost worker uses the singular "1 attempt".
         SingularCrashMessage,
+        /// The error for a missed heartbeat timeout names the heartbeat instead of a lost worker.
+        HeartbeatErrors,
         /// A workflow retry is deduplicated by its request id, which is recorded only if the retry is accepted.
         WorkflowRetryRequests,
     }

@@ -109,6 +109,15 @@ fn not_started_error() -> JobError {
     }
 }
 
+/// Returns the error for an attempt whose handler missed its heartbeat timeout on a connected worker.
+fn heartbeat_error() -> JobError {
+    JobError {
+        class: "crashed".into(),
+        message: "the handler sent no heartbeat within the job's heartbeat timeout".into(),
+        details: "".into(),
+    }
+}
+
 impl From<AttemptOutcome> for Ending {
     fn from(outcome: AttemptOutcome) -> Self {
         match outcome {
@@ -211,6 +220,8 @@ impl Core {
         let (end, mut error) = ending.to_stored(reported.is_some(), self.jobs[number].cancel_asked);
         if end == AttemptEnd::WorkerLeft && self.has_not_started(number) {
             error = not_started_error();
+        } else if matches!(ending, Ending::Crashed(Crash::HeartbeatMissed)) && self.has(Feature::HeartbeatErrors) {
+            error = heartbeat_error();
         }
         self.count_attempt(number, end, &error.class);
         self.count_for_rollout(number, end);
@@ -301,6 +312,7 @@ impl Core {
                 error
             }
             Crash::NodeLost(node) => node_lost(node),
+            Crash::HeartbeatMissed if self.has(Feature::HeartbeatErrors) => heartbeat_error(),
             Crash::HeartbeatMissed => worker_lost(self, crashes, false),
         };
         self.set_error(number, error.clone());

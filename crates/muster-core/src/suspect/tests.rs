@@ -110,6 +110,22 @@ fn a_node_failure_makes_no_suspects_and_spares_unstarted_ones() {
 }
 
 #[test]
+fn a_missed_heartbeat_is_named_in_the_error_after_the_upgrade() {
+    for (level, is_named) in [(THIRD_RELEASE, false), (LEVEL_MAX, true)] {
+        let mut bed = Harness::at_level(level);
+        let mut spec = job(1);
+        spec.extras.get_or_insert_default().heartbeat_timeout = 5_000;
+        bed.enqueue(spec);
+        connect(&mut bed, 1, false);
+        bed.tick();
+        let row = bed.row(1);
+        for error in [row.error.as_ref().unwrap(), &row.past.last().unwrap().error] {
+            assert_eq!(error.message.contains("no heartbeat"), is_named, "{error:?}");
+        }
+    }
+}
+
+#[test]
 fn a_missed_heartbeat_on_a_connected_worker_makes_no_suspect() {
     let mut bed = Harness::new();
     let mut spec = job(1);

@@ -88,6 +88,7 @@ fn line(attempt: &AttemptInfo, since: Option<SystemTime>) -> String {
         Some(AttemptEnd::Succeeded) => "succeeded",
         Some(AttemptEnd::Failed) => "failed",
         Some(AttemptEnd::TimedOut) => "timed out",
+        Some(AttemptEnd::Crashed) if attempt.failure.is_some() => "lost",
         Some(AttemptEnd::Crashed) => "worker crashed or lost its connection",
         Some(AttemptEnd::HandedBack) => "returned by the worker",
         Some(AttemptEnd::Snoozed) => "snoozed by the handler",
