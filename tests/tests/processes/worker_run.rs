@@ -4,6 +4,7 @@
 
 mod culprit;
 mod signals;
+mod stalled_log;
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

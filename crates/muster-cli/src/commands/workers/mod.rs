@@ -2,6 +2,7 @@
 
 pub(crate) mod guard;
 mod init;
+mod log;
 mod process;
 mod process_group;
 mod program;

@@ -12,6 +12,7 @@ use muster_server::LogFormat;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::guard::Guard;
+use super::log::Log;
 use super::process::JobCommand;
 use super::{init, program};
 use crate::commands::Run;
@@ -26,6 +27,8 @@ const KILL_AFTER_CANCEL: Duration = Duration::from_secs(5);
 const KILL_AFTER_SHUTDOWN: Duration = Duration::from_secs(2);
 /// The time allowed for a job command to exit after SIGKILL.
 const KILL_TIME: Duration = Duration::from_millis(500);
+/// How long the worker waits at exit for its queued log lines to be written.
+const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The arguments of `muster worker run`.
 #[derive(Args, Debug)]
@@ -104,10 +107,22 @@ pub(super) async fn run(run: &Run, args: RunArgs) -> Result<(), Failure> {
     if let Some(build) = args.build {
         builder = builder.build_id(build);
     }
-    let failed = |error| Failure::new(ACTION, error);
-    let worker = builder.build().map_err(failed)?;
-    muster_server::start_logs(args.log_format, "info");
-    worker.run_until(shutdown(Arc::clone(&command))).await.map_err(failed)?;
+    let worker = builder.build().map_err(|error| Failure::new(ACTION, error))?;
+    let log = Log::start(args.log_format)
+        .map_err(|error| Failure::local(ACTION, format!("cannot start the log thread: {error}"), exit::FAILED))?;
+    if let Err(failure) = work(worker, command).await {
+        // The caller would print the failure directly to standard error, which may block indefinitely.
+        log.push(&muster_print::escape(&failure.render(run.output.format)));
+        log.wait_until_written(LOG_FLUSH_TIMEOUT);
+        std::process::exit(i32::from(failure.exit_code()));
+    }
+    log.wait_until_written(LOG_FLUSH_TIMEOUT);
+    Ok(())
+}
+
+async fn work(worker: Worker, command: Arc<JobCommand>) -> Result<(), Failure> {
+    let stopped = worker.run_until(shutdown(Arc::clone(&command))).await;
+    stopped.map_err(|error| Failure::new(ACTION, error))?;
     if command.guard.is_lost() {
         let message = "the worker shut down because its process muster-worker-guard exited or stopped responding";
         return Err(Failure::local(ACTION, message, exit::FAILED));
