@@ -89,6 +89,21 @@ describe("values", { concurrency: 4 }, () => {
     assert.equal((await send(typed)).error.class, "InvalidPayload");
   });
 
+  test("an empty result, such as Python's None, is null if the schema accepts only null", async (t) => {
+    const job = defineJob("empty");
+    void run(
+      t,
+      worker().handle(job, () => {}),
+    );
+    const { id } = await muster.enqueue(job, {});
+    const read = (output) => muster.job(id, defineJob("empty", { output })).result(WAIT);
+    const asynchronous = z.null().refine(async () => true);
+    for (const output of [z.null(), z.string().nullable(), asynchronous]) assert.equal(await read(output), null);
+    for (const output of [undefined, z.void(), z.string().nullish()]) assert.equal(await read(output), undefined);
+    assert.equal(await read(z.string().nullable().default("fallback")), "fallback");
+    await assert.rejects(read(z.string()), { name: "InvalidArgumentError", message: /received undefined/ });
+  });
+
   test("large integers in parents' results, events and checkpoints keep their digits", async () => {
     const id = 1234567890123456789n;
     const given = { parents: { first: { result: id } }, event: { name: "paid", payload: id }, checkpoint: id };

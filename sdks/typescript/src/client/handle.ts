@@ -22,6 +22,20 @@ export class JobFailedError extends MusterError {
   }
 }
 
+/** Python stores `None` as an empty result, so an empty result is `null` for a schema that rejects `undefined`. */
+async function validateResult(schema: StandardSchemaV1 | undefined, result: unknown): Promise<unknown> {
+  try {
+    return await validate("result", schema, result);
+  } catch (error) {
+    if (result !== undefined) throw error;
+    try {
+      return await validate("result", schema, null);
+    } catch {
+      throw error;
+    }
+  }
+}
+
 /** A reference to a job. */
 export class JobHandle<Result = unknown> {
   readonly #scope: Scope;
@@ -53,7 +67,7 @@ export class JobHandle<Result = unknown> {
     if (job.state !== "JOB_STATE_SUCCEEDED") throw new JobFailedError(jobInfo(this.#scope.codec, job));
     if (job.dataWithheld)
       throw new MusterError(`Job ${this.id} succeeded, but the cluster withheld its result from this caller`);
-    return (await validate("result", this.#output, resultOf(this.#scope.codec, job))) as Result;
+    return (await validateResult(this.#output, resultOf(this.#scope.codec, job))) as Result;
   }
 
   /** Yields the job now and after each change, until it finishes. Rapid changes are merged. */
