@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
+import { Worker as Thread } from "node:worker_threads";
 import { InvalidArgumentError, messageOf, MusterError } from "./core/errors.js";
 import { CHILD_VARIABLE } from "./worker/supervisor/child.js";
 import { type RunOptions, SUPERVISED } from "./worker/options.js";
@@ -111,6 +112,16 @@ async function load(path: string): Promise<Worker> {
   return worker;
 }
 
+/** Loads the worker in a handler process, which is killed if the process `supervisor` dies in the meantime. */
+async function loadSupervised(path: string, supervisor: number): Promise<Worker> {
+  const entry = new URL("./worker/supervisor/load-guard.js", import.meta.url);
+  const guard = new Thread(entry, { workerData: supervisor, execArgv: [] });
+  guard.unref();
+  const worker = await load(path);
+  void guard.terminate();
+  return worker;
+}
+
 /** Listens for SIGHUP, unless the application does, for example to reload its configuration. */
 function onUnhandledHangup(listener: () => void): void {
   if (process.listenerCount("SIGHUP") === 0) process.on("SIGHUP", listener);
@@ -120,11 +131,12 @@ function onUnhandledHangup(listener: () => void): void {
 async function work({ path, options, limits, reload, inProcess }: Command): Promise<number> {
   // The terminal may have been closed. Failing to log must not interrupt the jobs.
   process.stderr.on("error", () => {});
-  if (process.env[CHILD_VARIABLE]) {
+  const supervisor = process.env[CHILD_VARIABLE];
+  if (supervisor) {
     delete process.env[CHILD_VARIABLE];
     // A process manager may signal every process of the service. The supervisor decides when this one exits.
     for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, () => {});
-    const done = (await load(path)).run(Object.assign(options, { [SUPERVISED]: true }));
+    const done = (await loadSupervised(path, Number(supervisor))).run(Object.assign(options, { [SUPERVISED]: true }));
     // This listener is added after `run` has checked whether the application has its own.
     onUnhandledHangup(() => {});
     await done;

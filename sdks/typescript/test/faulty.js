@@ -7,11 +7,15 @@ import { createServer } from "node:net";
 import { setTimeout } from "node:timers/promises";
 import { defineJob, Muster } from "muster-jobs";
 
-const { KIND, OPTIONS = "{}", ISOLATE, LISTEN, LOAD_GATE, HANGUP } = process.env;
+const { KIND, OPTIONS = "{}", ISOLATE, LISTEN, LOAD_GATE, BLOCK_LOAD, HANGUP } = process.env;
 // A process takes as long to load as the file exists.
 if (LOAD_GATE && existsSync(LOAD_GATE)) {
   console.log(`loading in ${process.pid}`);
   while (existsSync(LOAD_GATE)) await setTimeout(20);
+}
+if (BLOCK_LOAD) {
+  console.log(`loading in ${process.pid}`);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
 }
 if (HANGUP) process.on("SIGHUP", () => console.log("received SIGHUP"));
 if (LISTEN) await once(createServer().listen(Number(LISTEN), "127.0.0.1"), "listening");

@@ -71,6 +71,18 @@ describe("supervisor", { concurrency: 4 }, () => {
     await exits(pidOf(child, "subprocess"));
   });
 
+  test("a process that is blocked while loading does not outlive its supervisor", async (t) => {
+    const child = work(t, "loading", { BLOCK_LOAD: "1" });
+    await child.printed("loading in");
+    const pid = pidOf(child, "loading in");
+    child.kill("SIGKILL");
+    try {
+      await exits(pid);
+    } finally {
+      if (!hasExited(pid)) process.kill(pid, "SIGKILL");
+    }
+  });
+
   test("SIGTERM to every process of the service starts an ordinary drain", async (t) => {
     const child = work(t, "service");
     const gate = join(cluster.directory, "service");

@@ -9,7 +9,7 @@ import type { FromHandlers, WorkerStats } from "../messages.js";
 import { HandlerProcess } from "../thread/process.js";
 import { FROM_HANDLERS_FD, killGroup, readMessages, TO_HANDLERS_FD, writeMessage } from "./channel.js";
 
-/** The environment variable that marks a handler process. */
+/** The environment variable that marks a handler process. Its value is the PID of the supervisor. */
 export const CHILD_VARIABLE = "MUSTER_HANDLER_PROCESS";
 /** How long a process may take to exit before it is killed. */
 const EXIT_TIME = 5 * SECOND;
@@ -44,7 +44,7 @@ export class Child extends HandlerProcess {
   ) {
     // The process leads its own group, so that Ctrl-C does not reach it and its subprocesses can be killed with it.
     const child = spawn(process.execPath, [...process.execArgv, ...process.argv.slice(1)], {
-      env: { ...process.env, [CHILD_VARIABLE]: "1" },
+      env: { ...process.env, [CHILD_VARIABLE]: String(process.pid) },
       stdio: [role === "shared" ? "inherit" : "ignore", "inherit", "inherit", "overlapped", "overlapped"],
       detached: process.platform !== "win32",
     });
