@@ -62,15 +62,3 @@ def test_exit_in_a_subtask_fails_only_its_job(start_worker, queue, tmp_path):
         assert str(job.using(queue=queue).enqueue().wait(TIMEOUT).error) == "SystemExit: 3"
     assert jobs.ping.using(queue=queue).enqueue().result(TIMEOUT) == pid
     assert (neighbour.get().state, neighbour.get().attempts) == ("running", 1)
-
-
-def test_log_distinguishes_a_job_that_lost_its_lease_before_it_started(start_worker, queue, tmp_path):
-    worker = start_worker("--concurrency=1", "--prefetch=1")
-    running = jobs.block.using(queue=queue).enqueue(str(tmp_path))
-    started(tmp_path)
-    # A waiting job sends no heartbeats.
-    waiting = jobs.add.using(queue=queue, heartbeat_timeout="1s", max_attempts=1, max_crashes=1).enqueue(a=1)
-    worker.wait_for_log(f"Job {waiting.id} (add) timed out or lost its lease")
-    assert f"Job {waiting.id} (add) timed out or lost its lease before its handler started" in worker.log()
-    running.cancel(grace=0)
-    worker.wait_for_log(f"Job {running.id} (block) timed out or lost its lease; stopping it")

@@ -47,6 +47,13 @@ class Attempt:
     def has_started(self) -> bool:
         return self.process is not None and self.number > 0 and self.process.board.has_started(self.number)
 
+    def has_waited(self, share: float, now: float) -> bool:
+        """Returns whether an unsent attempt has waited for this share of its timeout or heartbeat timeout."""
+        job, waited = self.job, now - self.arrived_at
+        return (job.HasField("time_left") and waited > share * to_seconds(job.time_left)) or (
+            job.HasField("heartbeat_timeout") and waited > share * to_seconds(job.heartbeat_timeout)
+        )
+
     def is_expiring(self, now: float) -> bool:
         """Returns whether the attempt must be reported now, for the report to arrive before its timeout."""
         if not self.job.HasField("time_left"):

@@ -31,6 +31,10 @@ _ABANDONED_MAX = 100
 _NOTE_INTERVAL = 1
 _SUSPECTS_MAX = 10_000
 _SUSPECT_PROCESSES_MAX = 8
+# A job is handed back once it has waited in the worker for this share of its timeout or heartbeat timeout.
+_WAIT_SHARE_MAX = 0.5
+# The smaller share that applies when the job's process has just loaded, because the next delivery need not wait.
+_LOAD_SHARE_MAX = 0.1
 _CANCEL, _LEASE_LOST = pb.StopAttempt.REASON_CANCEL, pb.StopAttempt.REASON_LEASE_LOST
 
 
@@ -226,7 +230,9 @@ class Pool:
 
     def _start(self, attempt: Attempt, process: Process, now: float) -> None:
         attempt.process = process
-        self._processes.assign(process, attempt.fence)
+        process.fences.add(attempt.fence)
+        if not process.isolated:
+            self._processes.count_job(process)
         self._running[attempt.fence] = attempt
         self._running_jobs.add(attempt.id)
         self._busy += attempt.slots
@@ -235,8 +241,10 @@ class Pool:
         else:
             self._send(attempt, process, now)
 
-    @staticmethod
-    def _send(attempt: Attempt, process: Process, now: float) -> None:
+    def _send(self, attempt: Attempt, process: Process, now: float) -> None:
+        # Counted only now, so that a process that loaded for a handed-back job remains available for its return.
+        if process.isolated:
+            self._processes.count_job(process)
         job, waited = attempt.job, now - attempt.arrived_at
         if waited > 0.01 and job.HasField("time_left"):
             job.time_left.FromNanoseconds(max(0, job.time_left.ToNanoseconds() - int(waited * 1e9)))
@@ -251,6 +259,8 @@ class Pool:
                 if attempt.job.suspect:
                     on_done = functools.partial(self._on_confirmation, attempt)
                     attempt.confirmation = self._confirmer.confirm(attempt.job, on_done)
+                elif attempt.has_waited(_LOAD_SHARE_MAX, time.monotonic()):
+                    self._stop(attempt, SHUTDOWN)
                 else:
                     self._send(attempt, attempt.process, time.monotonic())
 
@@ -408,10 +418,12 @@ class Pool:
         """Hands back the attempts that have not been sent to a process."""
         self._hand_back(attempt for attempt in self._unreported() if not attempt.number)
 
-    def hand_back_expiring(self, now: float) -> None:
-        """Hands back waiting attempts before they time out. The timeout of an unconfirmed suspect costs it nothing."""
+    def hand_back_overdue(self, now: float) -> None:
+        """Hands back attempts that have waited too long. The timeout of an unconfirmed suspect costs it nothing."""
         unsent = (*self._waiting.values(), *self._reserved.values())
-        self._hand_back(attempt for attempt in unsent if not attempt.job.suspect and attempt.is_expiring(now))
+        self._hand_back(
+            attempt for attempt in unsent if not attempt.job.suspect and attempt.has_waited(_WAIT_SHARE_MAX, now)
+        )
 
     def hand_back_withdrawn(self, attempt: Attempt) -> None:
         self._finish(attempt, pb.AttemptReport(job_id=attempt.id, fence=attempt.fence, preempted={}))

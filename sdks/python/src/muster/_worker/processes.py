@@ -54,7 +54,7 @@ class Process(abc.ABC):
         self.fences: set[int] = set()
         self.outgoing = pb.NodeFrame()
         self.board = Board()
-        #: The number of attempts that were assigned to the process, and the number that were sent to it.
+        #: The number of attempts that count towards the process's limit, and the number that were sent to it.
         self.assigned = self.sent = 0
         # The watchdog's observations.
         self.beats = 0
@@ -228,8 +228,7 @@ class Processes:
                 best = process
         return best or (self.start(isolated) if isolated else None)
 
-    def assign(self, process: Process, fence: int) -> None:
-        process.fences.add(fence)
+    def count_job(self, process: Process) -> None:
         process.assigned += 1
         if process.assigned == self._limits.jobs:
             self.retire(process, f"it has received {process.assigned} jobs")

@@ -24,7 +24,7 @@ class Watchdog:
 
     def check(self, now: float) -> None:
         """Runs once per `BEAT_SECONDS`."""
-        self._pool.hand_back_expiring(now)
+        self._pool.hand_back_overdue(now)
         overdue: dict[Process | None, list[Attempt]] = {}
         for attempt, since in self._pool.abandoned.items():
             if now >= since + self._grace:
