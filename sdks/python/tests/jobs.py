@@ -191,6 +191,21 @@ def hang(directory: str):
     threading.Event().wait()
 
 
+@app.job("hang-in-threads", max_attempts=1)
+async def hang_in_threads(directory: str, wait: bool) -> int:
+    """Starts more calls than asyncio's default executor has threads."""
+    calls = [asyncio.get_running_loop().run_in_executor(None, threading.Event().wait) for _ in range(33)]
+    announce(directory)
+    if wait:
+        await asyncio.gather(*calls)
+    return os.getpid()
+
+
+@app.job("ping-in-thread")
+async def ping_in_thread() -> int:
+    return await asyncio.to_thread(os.getpid)
+
+
 @app.job("block-loop")
 async def block_loop(directory: str):
     announce(directory)

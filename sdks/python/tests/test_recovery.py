@@ -26,6 +26,23 @@ def test_process_with_an_abandoned_handler_is_replaced_after_its_other_jobs(star
     assert jobs.add.using(queue=queue, slots=3).enqueue(a=1).result(TIMEOUT) == 2
 
 
+def test_threads_that_hang_delay_neither_a_success_nor_other_jobs(start_worker, queue, tmp_path):
+    start_worker()
+    pid = jobs.hang_in_threads.using(queue=queue).enqueue(str(tmp_path), wait=False).result(TIMEOUT)
+    jobs.hang_in_threads.using(queue=queue).enqueue(str(tmp_path), wait=True)
+    started(tmp_path, 2)
+    assert jobs.ping_in_thread.using(queue=queue).enqueue().result(TIMEOUT) == pid
+
+
+def test_async_handler_whose_threads_outlive_its_lease_is_abandoned(start_worker, queue, tmp_path):
+    worker = start_worker("--stop-grace=0s")
+    abandoned = jobs.hang_in_threads.using(queue=queue).enqueue(str(tmp_path), wait=True)
+    [old] = started(tmp_path)
+    abandoned.cancel(grace=0)
+    worker.wait_for_log(f"after they lost their leases: {abandoned.id} (hang-in-threads)")
+    eventually(lambda: not is_alive(old))
+
+
 def test_jobs_avoid_a_blocked_process_whose_handler_then_succeeds(start_worker, queue, tmp_path):
     worker = start_worker("--processes=2")
     blocking = jobs.block_loop.using(queue=queue).enqueue(str(tmp_path))

@@ -23,6 +23,7 @@ from .._notes import Notes
 from .._outcomes import Snooze, Stopped, Throttled
 from .._proto import workers_pb2 as pb
 from .board import BEAT_SECONDS, Board
+from .executor import AttemptExecutor
 
 log = logging.getLogger("muster")
 
@@ -114,6 +115,7 @@ class Runner:
         self._blocking: set[int] = set()
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._started: set[int] = set()
+        self._executor = AttemptExecutor(self._started)
 
     def run(self, on_ready: Callable[[], None]) -> None:
         serving = self._start_serving(on_ready)
@@ -126,6 +128,7 @@ class Runner:
 
     def _start_serving(self, on_ready: Callable[[], None]) -> asyncio.Task[None]:
         self._loop = asyncio.new_event_loop()
+        self._loop.set_default_executor(self._executor)
         serving = self._loop.create_task(self._serve(on_ready))
         serving.add_done_callback(self._stop_loop)
         return serving
@@ -185,7 +188,8 @@ class Runner:
             handler = self._app._find_handler(job.kind, job.schema_version)
             context = self.outbox.running[job.fence] = Context(job, self._app._connection, self.outbox)
             if handler is None:
-                self._fail(context, LookupError(f"the application no longer has a handler for {job.kind!r}"))
+                error = LookupError(f"the application no longer has a handler for {job.kind!r}")
+                self.outbox.report(self._failure(context, error))
             else:
                 (coroutines if handler.is_async else blocking).append((handler, context, self._received))
         self._submit(blocking, coroutines)
@@ -222,9 +226,10 @@ class Runner:
                 result = execute(self._app, handler, context)
             finally:
                 self._blocking.discard(context.fence)
-            self.outbox.report(success_report(handler, context, result))
+            report = success_report(handler, context, result)
         except BaseException as error:
-            self._fail(context, error)
+            report = self._failure(context, error)
+        self.outbox.report(report)
 
     def _start_tasks(self, coroutines: list[Work]) -> None:
         for work in coroutines:
@@ -239,22 +244,29 @@ class Runner:
         self._started.add(context.fence)
         try:
             self._claim(context, number)
-            self.outbox.report(success_report(handler, context, await aexecute(self._app, handler, context)))
+            report = success_report(handler, context, await aexecute(self._app, handler, context))
         except BaseException as error:
-            self._fail(context, error)
+            report = self._failure(context, error)
         finally:
             self._started.discard(context.fence)
             del self._tasks[context.fence]
+        if context.fence not in self._executor.lent:
+            self.outbox.report(report)
+        elif context.stop_reason == "lease_lost" or (context.stop_reason and not report.HasField("succeeded")):
+            # Cancelling a task does not stop its threads, so the handler counts as running until they have finished.
+            self._executor.release(context.fence, lambda: self.outbox.report(report))
+        else:
+            self._executor.release(context.fence)
+            self.outbox.report(report)
 
-    def _fail(self, context: Context, error: BaseException) -> None:
+    def _failure(self, context: Context, error: BaseException) -> pb.AttemptReport:
         if isinstance(error, _Withdrawn):
-            return self.outbox.report(pb.AttemptReport(job_id=context.id, fence=context.fence, preempted={}))
+            return pb.AttemptReport(job_id=context.id, fence=context.fence, preempted={})
         if not context.stop_reason and not isinstance(error, Snooze | Throttled):
             attempt = f"attempt {context.attempt} of {context.max_attempts}"
             log.warning("Job %s (%s) failed on %s", context.id, context.kind, attempt, exc_info=error)
         try:
-            report = failure_report(context, error)
+            return failure_report(context, error)
         except Exception as problem:
             # For example, a subclass of Snooze whose constructor did not set the delay.
-            report = failure_report(context, problem)
-        self.outbox.report(report)
+            return failure_report(context, problem)
