@@ -251,6 +251,17 @@ async def async_alarm() -> int:
     return interrupt_sleep()
 
 
+@app.job("leave-alarm", isolate=True)
+def leave_alarm() -> list:
+    """Returns the process id and the seconds that remained of the previous alarm."""
+    return [os.getpid(), signal.alarm(3600)]
+
+
+@app.job("async-leave-alarm", isolate=True)
+async def async_leave_alarm() -> list:
+    return [os.getpid(), signal.alarm(3600)]
+
+
 @app.job("orphan", max_attempts=1)
 def orphan() -> int:
     """Returns the supervisor's process id once a process whose parent has exited is gone from the process table."""

@@ -91,6 +91,13 @@ def test_isolated_handlers_can_handle_signals(start_worker, queue):
     assert worker.log().count("resource closed") == 2
 
 
+def test_isolated_job_does_not_inherit_an_alarm(start_worker, queue):
+    start_worker()
+    sequence = (jobs.leave_alarm, jobs.async_leave_alarm, jobs.leave_alarm)
+    results = [job.using(queue=queue).enqueue().result(TIMEOUT) for job in sequence]
+    assert results == [[results[0][0], 0]] * 3
+
+
 def test_worker_reaps_orphans_as_pid_1(app, cluster, queue, tmp_path):
     namespace = ["--map-root-user", "--pid", "--kill-child", sys.executable, "-m", "muster", "work", "jobs:app"]
     with WorkerProcess(

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import contextvars
+import signal
 import threading
 from collections.abc import Callable
 
+from .._context import Context
+from .._handler import Handler
 from .runner import Runner, Work
 
 
 class IsolatedRunner(Runner):
     """Runs every handler on the main thread, because only that thread can call `signal.signal`.
 
-    While the main thread runs sync handlers, another thread runs the event loop.
+    While the main thread runs sync handlers, another thread runs the event loop. An alarm is cancelled when its
+    attempt ends, because it would interrupt the next job.
     """
 
     # Whether the main thread takes its work from the queue. Only the thread that dispatches uses this.
@@ -41,6 +45,14 @@ class IsolatedRunner(Runner):
             self._queue.put(None)
         else:
             super().close()
+
+    def _run_blocking(self, handler: Handler, context: Context, number: int) -> None:
+        super()._run_blocking(handler, context, number)
+        signal.alarm(0)
+
+    async def _run_async(self, handler: Handler, context: Context, number: int) -> None:
+        await super()._run_async(handler, context, number)
+        signal.alarm(0)
 
     def _submit(self, blocking: list[Work], coroutines: list[Work]) -> None:
         for work in blocking:
