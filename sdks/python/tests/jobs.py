@@ -180,6 +180,25 @@ subtask_exit = app.job("subtask-exit", max_attempts=1)(exit_in_subtask)
 isolated_subtask_exit = app.job("isolated-subtask-exit", isolate=True, max_attempts=1)(exit_in_subtask)
 
 
+def fork_and_wait(ending):
+    """Returns the exit status of a child that leaves the handler in this way."""
+    if pid := os.fork():
+        return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+    if ending == "raise":
+        raise ValueError("raised in the child")
+    return None if ending == "return" else sys.exit(ending)
+
+
+@app.job("fork", max_attempts=1)
+def fork(ending):
+    return fork_and_wait(ending)
+
+
+@app.job("async-fork", max_attempts=1)
+async def async_fork(ending):
+    return fork_and_wait(ending)
+
+
 @app.job("crash", max_attempts=1)
 def crash():
     os._exit(7)

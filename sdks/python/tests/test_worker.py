@@ -57,6 +57,15 @@ def test_isolated_handler_and_its_subprocess_are_killed_when_the_lease_ends(star
     assert jobs.add.using(queue=queue).enqueue(a=1).result(TIMEOUT) == 2
 
 
+def test_forked_child_exits_when_it_leaves_the_handler(start_worker, queue):
+    worker = start_worker()
+    for job in (jobs.fork, jobs.async_fork):
+        for ending, status in [(0, 0), (3, 3), (None, 0), ("message", 1), ("raise", 1), ("return", 0)]:
+            assert job.using(queue=queue).enqueue(ending).result(TIMEOUT) == status
+    assert "ValueError: raised in the child" in worker.log()
+    assert "failed on attempt" not in worker.log()
+
+
 def test_process_crash_fails_only_the_job_that_caused_it(start_worker, queue, tmp_path):
     start_worker()
     bystander = jobs.block.using(queue=queue, max_attempts=1).enqueue(str(tmp_path))

@@ -86,4 +86,5 @@ def _serve(app: App, pipe: Connection, board: Board, isolated: bool) -> None:
         threading.Thread(target=receive, name="muster-inbox", daemon=True).start()
 
     runner = (IsolatedRunner if isolated else Runner)(app, board, send)
+    os.register_at_fork(after_in_child=lambda: setattr(runner, "is_forked", True))
     runner.run(on_ready)

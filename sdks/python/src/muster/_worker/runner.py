@@ -24,6 +24,7 @@ from .._outcomes import Snooze, Stopped, Throttled
 from .._proto import workers_pb2 as pb
 from .board import BEAT_SECONDS, Board
 from .executor import AttemptExecutor
+from .system import exit_forked_child
 
 log = logging.getLogger("muster")
 
@@ -116,6 +117,8 @@ class Runner:
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._started: set[int] = set()
         self._executor = AttemptExecutor(self._started)
+        #: Set in a child that a handler has forked. Such a child exits when it leaves the handler.
+        self.is_forked = False
 
     def run(self, on_ready: Callable[[], None]) -> None:
         serving = self._start_serving(on_ready)
@@ -144,6 +147,8 @@ class Runner:
             try:
                 self._loop.run_forever()
             except (SystemExit, KeyboardInterrupt) as error:
+                if self.is_forked:
+                    exit_forked_child(error)
                 log.warning("A task or callback raised %s; the event loop continues", type(error).__name__)
 
     def _stop_loop(self, _: object = None) -> None:
@@ -229,6 +234,8 @@ class Runner:
             report = success_report(handler, context, result)
         except BaseException as error:
             report = self._failure(context, error)
+        if self.is_forked:
+            exit_forked_child(None)
         self.outbox.report(report)
 
     def _start_tasks(self, coroutines: list[Work]) -> None:
@@ -250,6 +257,8 @@ class Runner:
         finally:
             self._started.discard(context.fence)
             del self._tasks[context.fence]
+        if self.is_forked:
+            exit_forked_child(None)
         if context.fence not in self._executor.lent:
             self.outbox.report(report)
         elif context.stop_reason == "lease_lost" or (context.stop_reason and not report.HasField("succeeded")):
@@ -260,6 +269,8 @@ class Runner:
             self.outbox.report(report)
 
     def _failure(self, context: Context, error: BaseException) -> pb.AttemptReport:
+        if self.is_forked:
+            exit_forked_child(error)
         if isinstance(error, _Withdrawn):
             return pb.AttemptReport(job_id=context.id, fence=context.fence, preempted={})
         if not context.stop_reason and not isinstance(error, Snooze | Throttled):

@@ -7,7 +7,9 @@ import ctypes
 import os
 import signal
 import sys
+import traceback
 from collections.abc import Container, Iterator
+from typing import NoReturn
 
 _PR_SET_PDEATHSIG = 1
 
@@ -43,6 +45,23 @@ def kill_group_on_exit(group: int) -> Iterator[None]:
                     fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
                     fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
         yield
+
+
+def exit_forked_child(error: BaseException | None) -> NoReturn:
+    """Exits with the status and message that the interpreter uses for this uncaught exception, or with 0."""
+    status = 0 if error is None else 1
+    try:
+        if not isinstance(error, SystemExit):
+            if error is not None:
+                traceback.print_exception(error)
+        elif isinstance(error.code, int | None):
+            status = (error.code or 0) & 0xFF
+        else:
+            print(error.code, file=sys.stderr)
+        sys.stdout.flush()
+        sys.stderr.flush()
+    finally:
+        os._exit(status)
 
 
 def resident_bytes(pid: int) -> int:
