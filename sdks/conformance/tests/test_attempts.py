@@ -3,6 +3,8 @@
 import json
 import time
 
+import pytest
+
 from harness.faults import LEASE_LOST, NO_LEADER, Loss, Rejection
 from harness.jobs import do, job, next_attempt
 
@@ -94,6 +96,17 @@ def test_rule_12_deadline_ignores_the_clock_of_the_cluster(connect):
     unlimited = job()
     session.lease(unlimited)
     assert worker.event("started", unlimited)["time_left"] is None
+
+
+@pytest.mark.parametrize("limit", ["time_left", "heartbeat_timeout"])
+def test_rule_12_job_that_waits_too_long_is_handed_back(connect, limit):
+    worker, session = connect(slots=1, prefetch=1)
+    running, waiting = job(do("wait")), job(**{limit: {"seconds": 2}})
+    session.lease(running)
+    worker.event("started", running)
+    session.lease(waiting)
+    assert session.outcome(waiting) == "preempted"
+    assert not worker.printed("started", waiting)
 
 
 def test_rule_12_time_elapses_while_a_job_waits_for_a_slot(connect):

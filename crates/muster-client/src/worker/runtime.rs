@@ -399,6 +399,7 @@ impl MainLoop {
             (true, false) => tracing::info!("the handlers' runtime responds again"),
             _ => {}
         }
+        self.pool.hand_back_overdue(now);
         self.pool.set_blocked(blocked);
         self.pool.update_abandoned();
         let overdue = self.pool.describe_overdue(self.worker.stuck_after);

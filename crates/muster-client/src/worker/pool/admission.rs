@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use muster_proto::v1;
 use muster_proto::v1::attempt_report::Outcome;
+use tokio::time::Instant;
 
 use super::{Pool, Running, Waiting};
 use crate::worker::builder::find_handler;
@@ -23,7 +24,7 @@ impl Pool {
         self.isolated
             .retain(|fence| self.leases.contains_key(fence) || self.running.contains_key(fence));
         if self.blocked {
-            return self.hand_back_waiting(&[]);
+            return self.hand_back_waiting(|_| true);
         }
         if !self.isolated.is_empty() {
             return self.start_isolated();
@@ -44,7 +45,8 @@ impl Pool {
     }
 
     fn start_isolated(&mut self) {
-        self.hand_back_waiting(&self.isolated.clone());
+        let isolated = self.isolated.clone();
+        self.hand_back_waiting(|waiting| !isolated.contains(&waiting.context.fence()));
         // If the suspect kills the worker, a finished job whose report is not durable yet would be charged with a crash.
         if self.running.is_empty()
             && self.is_settled()
@@ -129,17 +131,31 @@ impl Pool {
                 running.context.stop(StopReason::Shutdown);
             }
         }
-        self.hand_back_waiting(&[]);
+        self.hand_back_waiting(|_| true);
     }
 
-    /// Hands back to the cluster the jobs that are waiting for a slot, except those with the given fencing tokens.
-    fn hand_back_waiting(&mut self, except: &[u64]) {
-        for waiting in std::mem::take(&mut self.waiting) {
-            if except.contains(&waiting.context.fence()) {
-                self.waiting.push_back(waiting);
-            } else {
+    /// Hands back the jobs that have waited for half of their timeout or heartbeat timeout, so that another worker can
+    /// run them in time. The timeouts of a suspect start only when it is confirmed.
+    pub(in crate::worker) fn hand_back_overdue(&mut self, now: Instant) {
+        self.hand_back_waiting(|waiting| {
+            let (context, waited) = (&waiting.context, now.saturating_duration_since(waiting.arrived_at));
+            let is_overdue = context.time_left().is_some_and(|left| left <= waited)
+                || context.heartbeat_timeout().is_some_and(|timeout| timeout / 2 <= waited);
+            is_overdue && !context.is_suspect()
+        });
+    }
+
+    /// Hands back to the cluster the matching jobs that are waiting for a slot.
+    fn hand_back_waiting(&mut self, matches: impl Fn(&Waiting) -> bool) {
+        for _ in 0..self.waiting.len() {
+            let Some(waiting) = self.waiting.pop_front() else {
+                return;
+            };
+            if matches(&waiting) {
                 self.credits += waiting.slots;
                 self.report(&waiting.context, Outcome::Preempted(v1::Preempted {}));
+            } else {
+                self.waiting.push_back(waiting);
             }
         }
     }

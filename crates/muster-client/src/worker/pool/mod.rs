@@ -37,6 +37,7 @@ struct Waiting {
     payload: v1::Payload,
     session: u64,
     slots: u32,
+    arrived_at: Instant,
 }
 
 struct Running {
@@ -291,13 +292,14 @@ impl Pool {
                 v1::stop_attempt::Reason::Unspecified => {}
             }
         }
+        let now = Instant::now();
         for job in frame.jobs {
-            self.arrive(job);
+            self.arrive(job, now);
         }
         self.start_waiting();
     }
 
-    fn arrive(&mut self, mut job: v1::LeasedJob) {
+    fn arrive(&mut self, mut job: v1::LeasedJob, arrived_at: Instant) {
         let (fence, slots) = (job.fence, job.slots.max(1));
         let Ok(id) = job.id.parse::<JobId>() else {
             // Only a server that violates the protocol sends such an ID, and no server could process a report for it.
@@ -324,6 +326,7 @@ impl Pool {
             payload,
             session: self.session,
             slots,
+            arrived_at,
         });
     }
 
