@@ -107,8 +107,8 @@ def test_each_configuration_has_its_own_key() -> None:
     assert len({first, second, "cluster.toml"}) == 3
 
 
-@pytest.mark.parametrize(("enabled", "count"), [(True, 2), (None, 2), (False, 0)])
-def test_admission_policy_is_rendered_unless_it_is_disabled(enabled: bool | None, count: int) -> None:
+@pytest.mark.parametrize(("enabled", "count"), [(True, 2), (None, 0), (False, 0)])
+def test_admission_policy_is_rendered_only_if_it_is_enabled(enabled: bool | None, count: int) -> None:
     objects = render({**EXISTING_SECRET, "admissionPolicy": enabled}, POLICY_API)
     policies = [item for item in objects if item["kind"].startswith("ValidatingAdmissionPolicy")]
     assert len(policies) == count
