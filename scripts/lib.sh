@@ -67,6 +67,12 @@ build() {
   done
 }
 
+# build_programs NAME...: builds these binaries of the workspace.
+# With an example, cargo gives the dependencies the features that the tests need, so scripts/test compiles none again.
+build_programs() {
+  build --workspace "${@/#/--bin=}" --example first_worker
+}
+
 # Builds binaries and tests in one invocation, so that each dependency is compiled once.
 build_all() {
   say "building the muster binary and all tests in $CARGO_TARGET_DIR"
