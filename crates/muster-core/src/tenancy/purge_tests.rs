@@ -240,14 +240,7 @@ fn add_settings(bed: &mut Harness) {
     accept(bed, Command::Identity(Box::new(key)));
     let action = AlertAction::Set(AlertRule {
         name: "backlog".into(),
-        condition: AlertCondition::Backlog(0),
-        window: 60_000,
-        queue: "".into(),
-        kind: "".into(),
-        schedule: "".into(),
-        grouping: AlertGrouping::Kind,
-        notify: Vec::new(),
-        min_duration: 0,
+        ..alert_rule(AlertCondition::Backlog(0))
     });
     accept(
         bed,
