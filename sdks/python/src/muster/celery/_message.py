@@ -76,7 +76,7 @@ def from_job(job: pb.LeasedJob, codec: Codec) -> dict[str, Any]:
     redelivered = job.attempt > 1 or bool(job.checkpoint)
     message = decode(job.payload, codec, redelivered, delivery_tag=job.fence, **{ATTEMPT: attempt})
     if REPLAY_KEY in job.metadata:
-        # The messages of a replay are not duplicates of those that the original job sent.
+        # A replay's messages are not duplicates of the original job's messages.
         message["properties"].pop(ORIGIN, None)
     return message
 
