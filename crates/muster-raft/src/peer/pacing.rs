@@ -13,10 +13,11 @@
 mod tests;
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::stream::Fuse;
+use futures::stream::Peekable;
 use futures::{FutureExt, Stream, StreamExt, stream};
 use muster_core::{LogIndex, NodeId};
 use muster_proto::peer::append_reply::Result as Appended;
@@ -115,6 +116,24 @@ fn last_index(request: &AppendRequest) -> Option<LogIndex> {
     Some(request.entries.last()?.id?.index)
 }
 
+fn commit_index(request: &AppendRequest) -> Option<LogIndex> {
+    Some(request.leader_commit?.index)
+}
+
+/// Takes the next request if it continues `request`: it has the same vote, starts where `request` ends, and does not
+/// lower the commit index. The follower checks only the vote and the previous entry of a merged request, so merging any
+/// other request could corrupt its log.
+async fn continuation<S>(request: &AppendRequest, requests: &mut Peekable<S>) -> Option<AppendRequest>
+where
+    S: Stream<Item = AppendRequest> + Unpin,
+{
+    let end = request.entries.last().map_or(request.previous, |entry| entry.id);
+    let continues = |next: &AppendRequest| {
+        next.vote == request.vote && next.previous == end && commit_index(next) >= commit_index(request)
+    };
+    Pin::new(requests).next_if(continues).await
+}
+
 impl Pacer {
     pub(super) fn new(follower: NodeId, followers: Followers) -> Self {
         Self {
@@ -129,7 +148,7 @@ impl Pacer {
     where
         S: Stream<Item = AppendRequest> + Unpin,
     {
-        stream::unfold((self, requests.fuse()), |(pacer, mut requests)| async move {
+        stream::unfold((self, requests.peekable()), |(pacer, mut requests)| async move {
             let request = pacer.next(&mut requests).await?;
             if let Some(index) = last_index(&request) {
                 pacer.state.lock().timed.get_or_insert_with(|| (index, Instant::now()));
@@ -149,7 +168,7 @@ impl Pacer {
         }
     }
 
-    async fn next<S>(&self, requests: &mut Fuse<S>) -> Option<AppendRequest>
+    async fn next<S>(&self, requests: &mut Peekable<S>) -> Option<AppendRequest>
     where
         S: Stream<Item = AppendRequest> + Unpin,
     {
@@ -159,13 +178,13 @@ impl Pacer {
         }
         let deadline = Instant::now() + DELAY;
         while request.entries.is_empty() {
-            match tokio::time::timeout_at(deadline, requests.next()).await {
+            match tokio::time::timeout_at(deadline, continuation(&request, requests)).await {
                 Ok(Some(next)) => request = next,
                 Ok(None) | Err(_) => return Some(request),
             }
         }
         let last = last_index(&request);
-        let is_committed = |request: &AppendRequest| request.leader_commit.map(|id| id.index) >= last;
+        let is_committed = |request: &AppendRequest| commit_index(request) >= last;
         // A follower that is sent committed entries is catching up.
         if is_committed(&request) || request.encoded_len() > MERGED_BYTES_MAX {
             return Some(request);
@@ -173,7 +192,7 @@ impl Pacer {
         if let Some(until) = self.followers.begin_hold(self.follower) {
             tokio::time::sleep_until(until).await;
             // openraft builds a request when it is polled, so one request covers the entries that were appended meanwhile.
-            if let Some(rest) = requests.next().now_or_never().flatten() {
+            if let Some(rest) = continuation(&request, requests).now_or_never().flatten() {
                 request.entries.extend(rest.entries);
                 request.leader_commit = rest.leader_commit;
             }

@@ -14,6 +14,20 @@ fn id(index: u64) -> wire::LogId {
     }
 }
 
+/// Returns a request that follows the entry before `entries`, or the entry at `commit` if it has no entries.
+fn request(entries: &[u64], commit: u64) -> AppendRequest {
+    let entry = |index: &u64| wire::Entry {
+        id: Some(id(*index)),
+        ..Default::default()
+    };
+    AppendRequest {
+        previous: Some(id(entries.first().map_or(commit, |first| first - 1))),
+        entries: entries.iter().map(entry).collect(),
+        leader_commit: Some(id(commit)),
+        ..Default::default()
+    }
+}
+
 /// A test stream of append requests to [`FOLLOWER`], which the pacer may delay and merge.
 struct Link {
     input: UnboundedSender<AppendRequest>,
@@ -42,16 +56,7 @@ impl Link {
     }
 
     fn send(&self, entries: &[u64], commit: u64) {
-        let entry = |index: &u64| wire::Entry {
-            id: Some(id(*index)),
-            ..Default::default()
-        };
-        let request = AppendRequest {
-            entries: entries.iter().map(entry).collect(),
-            leader_commit: Some(id(commit)),
-            ..Default::default()
-        };
-        self.input.unbounded_send(request).unwrap();
+        self.input.unbounded_send(request(entries, commit)).unwrap();
     }
 
     /// Returns the entries and commit index of the next request, and whether it was delayed.
@@ -150,4 +155,28 @@ async fn follower_that_is_catching_up_is_not_delayed() {
     link.other_responds_in(1);
     link.send(&[6], 900);
     assert_eq!(link.receive().await, (vec![6], 900, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_continuation_is_merged_with_a_request_or_replaces_it() {
+    let changes: [fn(&mut AppendRequest); 4] = [
+        |next| next.previous = Some(id(5)),
+        |next| next.previous = Some(wire::LogId { term: 2, ..id(6) }),
+        |next| next.vote = Some(wire::Vote::default()),
+        |next| next.leader_commit = Some(id(4)),
+    ];
+    for first in [request(&[6], 5), request(&[], 6)] {
+        for change in changes {
+            let mut next = request(&[7], 6);
+            change(&mut next);
+            let mut link = Link::new(true, 3).await;
+            link.other_responds_in(1);
+            let sent = [first.clone(), next];
+            for request in &sent {
+                link.input.unbounded_send(request.clone()).unwrap();
+            }
+            link.input.close_channel();
+            assert_eq!(link.output.collect::<Vec<_>>().await, sent);
+        }
+    }
 }
