@@ -151,3 +151,21 @@ async fn unroutable_jobs_start_one_worker_and_the_pool_grows_only_if_it_accepts_
     pool.fill(1).await;
     assert!(pool.advice().await >= 60);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_worker_of_a_rolled_back_build_does_not_keep_the_pool_at_zero() {
+    let mut pool = Pool::trained(STEP).await;
+    let target = json!({ "kind": "mail" });
+    pool.node.fetch("mail", "v2").await;
+    pool.node
+        .call("RolloutService/SetRollout", json!({ "target": target, "build": "v2" }))
+        .await;
+    pool.node
+        .call("RolloutService/RollBackRollout", json!({ "target": target }))
+        .await;
+    pool.enqueue(90, json!({})).await;
+    assert_eq!(pool.advice().await, 1);
+
+    pool.fill(1).await;
+    assert!(pool.advice().await >= 60);
+}

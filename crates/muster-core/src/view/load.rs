@@ -37,6 +37,8 @@ pub struct LaneLoad {
     pub served: bool,
     /// Whether connected workers accept these jobs, but all of them are draining.
     pub draining: bool,
+    /// Whether connected workers would accept these jobs, but a rollout excludes the builds of all of them.
+    pub awaits_build: bool,
     /// The number of slots per worker in the largest group of equivalent workers that accept these jobs, or 0 if there
     /// is none.
     pub worker_slots: u32,
@@ -140,6 +142,7 @@ impl Core {
                 .1,
             served: !lane.classes.is_empty(),
             draining,
+            awaits_build: lane.classes.is_empty() && self.rollout_candidates(lane).next().is_some(),
             paused: gates().any(|(gate, _)| self.pause_note(gate).is_some()),
             limits: limits.collect(),
         }

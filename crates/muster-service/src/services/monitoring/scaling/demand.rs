@@ -58,7 +58,8 @@ pub(super) enum Prospect {
     Stopped,
     /// Workers for the jobs' queue and kind are connected, but none of them accepts these jobs.
     Unroutable,
-    /// No worker for the jobs' queue and kind is connected, and only starting one can show whether it accepts the jobs.
+    /// Only starting a worker can show whether the scaled pool accepts the jobs. Either no worker for their queue and
+    /// kind is connected, or a rollout excludes the connected workers, which may belong to another pool.
     Unproven,
 }
 
@@ -117,6 +118,8 @@ impl Observations {
             Prospect::Stopped
         } else if lane.served || lane.available == 0 {
             Prospect::Startable
+        } else if lane.awaits_build {
+            Prospect::Unproven
         } else if self.has_worker.get(&series_of(&lane)) == Some(&true) {
             Prospect::Unroutable
         } else if lane.requires_labels || wait > STARTUP_MAX {
@@ -151,6 +154,7 @@ fn idle_lane((tenant, queue, kind): SeriesKey, counts: &Counts) -> Option<LaneLo
         mean_run: Some(counts.slot_ms.checked_div(counts.started)?.max(1)),
         served: false,
         draining: false,
+        awaits_build: false,
         worker_slots: 0,
         paused: false,
         limits: Vec::new(),

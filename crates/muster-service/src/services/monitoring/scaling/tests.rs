@@ -20,6 +20,7 @@ fn lane(available: u64, running: u64, mean_run: Option<Millis>) -> LaneLoad {
         mean_run,
         served: true,
         draining: false,
+        awaits_build: false,
         worker_slots: 4,
         paused: false,
         limits: Vec::new(),
