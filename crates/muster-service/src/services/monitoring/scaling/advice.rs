@@ -52,9 +52,18 @@ impl Demand {
     }
 }
 
+/// Returns the slots that a job takes, plus its share of the slots that remain unused on a worker that is full of such
+/// jobs.
+fn slots_per_job(lane: &LaneLoad, slots_per_worker: u32) -> f64 {
+    match slots_per_worker / lane.slots {
+        0 => f64::from(lane.slots),
+        jobs => f64::from(slots_per_worker) / f64::from(jobs),
+    }
+}
+
 /// Returns the number of worker slots that keeps the wait of all `demands` under `target`, and whether a pause or a
 /// limit reduced that number.
-fn needed_slots(demands: &[Demand], target: Millis) -> (f64, bool) {
+fn needed_slots(demands: &[Demand], target: Millis, slots_per_worker: u32) -> (f64, bool) {
     let busy = |demand: &Demand| demand.arrival_rate * seconds(demand.lane.mean_run.unwrap_or(0));
     let headroom = 1.0 + 1.0 / demands.iter().map(busy).sum::<f64>().max(1.0).sqrt();
     let limiter = |lane: &LaneLoad, limit: &LaneLimit| {
@@ -81,7 +90,7 @@ fn needed_slots(demands: &[Demand], target: Millis) -> (f64, bool) {
         let excess = excess.fold(1.0, f64::max);
         let kept = if is_overdue { lane.running } else { demand.slow };
         limited |= excess > 1.0 || (demand.prospect == Prospect::Stopped && lane.available > 0);
-        slots += (demand.wanted(target, headroom) / excess).max(kept as f64) * f64::from(lane.slots);
+        slots += (demand.wanted(target, headroom) / excess).max(kept as f64) * slots_per_job(lane, slots_per_worker);
     }
     (slots, limited)
 }
@@ -95,7 +104,7 @@ pub(super) fn advise(demands: &[Demand], target: Millis, given_slots: u32) -> v1
         0 => busiest.map_or(1, |lane| lane.worker_slots.max(1)),
         given => given,
     };
-    let (slots, limited) = needed_slots(demands, target);
+    let (slots, limited) = needed_slots(demands, target, slots_per_worker);
     let needs_worker = slots > 0.0 || demands.iter().any(|demand| demand.prospect == Prospect::Unproven);
     // The tolerance prevents a rounding error from requesting another worker.
     let slots = ((slots - 1e-6).ceil() as u32).max(needs_worker.into());

@@ -199,3 +199,12 @@ fn possibly_unroutable_jobs_request_only_one_worker() {
     assert_eq!(slots(&[waiting_for(600_000, backlog.clone())], &idle), 200);
     assert_eq!(slots(&[waiting_for(600_001, backlog)], &idle), 1);
 }
+
+#[test]
+fn slots_that_multi_slot_jobs_leave_unused_count_as_needed() {
+    let workers = |slots, lane| needed(&[LaneLoad { slots, ..lane }], 0).1;
+    let long = || lane(10, 0, Some(3_600_000));
+    assert_eq!(workers(2, long()), 5);
+    assert_eq!(workers(3, long()), 10, "a worker with 4 slots runs one job at a time");
+    assert_eq!(workers(3, waiting_for(TARGET + 1, lane(1, 10, Some(50)))), 10);
+}
