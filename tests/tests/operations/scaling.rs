@@ -169,3 +169,22 @@ async fn a_worker_of_a_rolled_back_build_does_not_keep_the_pool_at_zero() {
     pool.fill(1).await;
     assert!(pool.advice().await >= 60);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_empty_queue_still_uses_the_slots_of_the_connected_workers() {
+    let (server, node) = start().await;
+    node.enqueue(vec![json!({ "kind": "mail" }); 20]).await;
+    let jobs = node.fetch("mail", "v1").await;
+    advance(&server, 5 * SECOND).await;
+    for job in &jobs {
+        node.finish(job, None).await;
+    }
+    let advice = node
+        .call("MonitoringService/GetScalingAdvice", json!({ "kind": "mail" }))
+        .await;
+    assert_eq!(
+        (number(&advice["slotsPerWorker"]), number(&advice["workers"])),
+        (100, 1),
+        "{advice}"
+    );
+}

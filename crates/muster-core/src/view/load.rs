@@ -3,7 +3,7 @@
 
 use crate::collections::refs::{LaneRef, Position, SessionRef};
 use crate::core::Core;
-use crate::dispatch::{Fit, Lane, fit};
+use crate::dispatch::Lane;
 use crate::protocol::ids::{Millis, Name, TenantId, Timestamp};
 use crate::tenants::limit::{LimitLevel, RateLimit};
 
@@ -77,15 +77,19 @@ impl Core {
         (loads, lanes.next().map(|(number, _)| number.raw()))
     }
 
-    /// Returns whether a connected worker handles the tenant, queue and kind of the jobs in `lane`, regardless of its
-    /// schema versions, labels, slots and build.
-    pub fn has_worker_for_kind(&self, lane: u32) -> bool {
-        self.dispatch.lanes().get(LaneRef::from_raw(lane)).is_some_and(|lane| {
-            let tenant = &self.tenants[lane.tenant].row.name;
-            let route = &self.dispatch.routes().get(lane.route).key;
-            (self.dispatch.classes().iter())
-                .any(|(_, class)| class.accepts(tenant) && fit(&class.what, route) >= Fit::Kind)
-        })
+    /// Returns the number of slots per worker in the largest group of equivalent workers that handle this tenant, queue
+    /// and kind, regardless of their schema versions, labels and build. Returns `None` if no such worker is connected.
+    pub fn worker_slots_for(&self, tenant: TenantId, queue: &Name, kind: &Name) -> Option<u32> {
+        let keys = [
+            (tenant, LimitLevel::Queue, queue.clone()),
+            (tenant, LimitLevel::Kind, kind.clone()),
+        ];
+        let classes = self.dispatch.classes().iter().map(|(_, class)| class);
+        let serving = classes.filter(|class| keys.iter().all(|key| self.serves(&class.what, key)));
+        serving
+            .map(|class| (class.workers(), class.what.slots))
+            .max()
+            .map(|(_, slots)| slots)
     }
 
     /// Finds long-running attempts: returns the lane (group of similar jobs) of each running attempt that started

@@ -43,9 +43,9 @@ pub(super) struct Observations {
     pub(super) activity: BTreeMap<SeriesKey, [Window; 2]>,
     /// The number of running attempts that started more than half of the target wait ago, keyed by `LaneLoad::number`.
     pub(super) slow: BTreeMap<u32, u64>,
-    /// For each tenant, queue and kind with available jobs that no worker accepts, whether any connected worker handles
-    /// that queue and kind.
-    pub(super) has_worker: BTreeMap<SeriesKey, bool>,
+    /// The slots per connected worker for each tenant, queue and kind that has unserved jobs, or recent activity but no
+    /// jobs. There is no entry if no connected worker handles that queue and kind.
+    pub(super) worker_slots: BTreeMap<SeriesKey, u32>,
     /// The current time on the cluster's clock, against which the waits of jobs are measured.
     pub(super) clock: Timestamp,
 }
@@ -86,7 +86,9 @@ impl Observations {
             .map(|demand| series_of(&demand.lane))
             .collect();
         let idle = self.activity.iter().filter(|(key, _)| !busy.contains(key));
-        let idle = idle.filter_map(|(key, [longer, _])| idle_lane(key.clone(), &longer.counts));
+        let idle = idle.filter_map(|(key, [longer, _])| {
+            idle_lane(key.clone(), &longer.counts, self.worker_slots.get(key).copied())
+        });
         demands.extend(idle.map(|lane| self.demand(lane)));
 
         let mut totals: BTreeMap<SeriesKey, (u64, u64)> = BTreeMap::new();
@@ -120,7 +122,7 @@ impl Observations {
             Prospect::Startable
         } else if lane.awaits_build {
             Prospect::Unproven
-        } else if self.has_worker.get(&series_of(&lane)) == Some(&true) {
+        } else if self.worker_slots.contains_key(&series_of(&lane)) {
             Prospect::Unroutable
         } else if lane.requires_labels || wait > STARTUP_MAX {
             Prospect::Unproven
@@ -139,7 +141,7 @@ impl Observations {
 
 /// Returns an empty `LaneLoad` for a tenant, queue and kind that ran jobs recently but has none at the moment, so that
 /// scaling advice still counts its arrivals. This is common when jobs are short.
-fn idle_lane((tenant, queue, kind): SeriesKey, counts: &Counts) -> Option<LaneLoad> {
+fn idle_lane((tenant, queue, kind): SeriesKey, counts: &Counts, worker_slots: Option<u32>) -> Option<LaneLoad> {
     Some(LaneLoad {
         number: u32::MAX,
         tenant,
@@ -152,10 +154,10 @@ fn idle_lane((tenant, queue, kind): SeriesKey, counts: &Counts) -> Option<LaneLo
         slots: 1,
         requires_labels: false,
         mean_run: Some(counts.slot_ms.checked_div(counts.started)?.max(1)),
-        served: false,
+        served: worker_slots.is_some(),
         draining: false,
         awaits_build: false,
-        worker_slots: 0,
+        worker_slots: worker_slots.unwrap_or(0),
         paused: false,
         limits: Vec::new(),
     })

@@ -5,7 +5,7 @@ mod demand;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use muster_core::{LaneLoad, Millis, Resolution, StatsRow, Timestamp};
 use muster_proto::v1;
@@ -68,9 +68,11 @@ impl Api {
     ) -> Result<Vec<Demand>, Error> {
         lanes.retain(|lane| lane.available + lane.running > 0);
         let clock = self.raft().clock();
+        let activity = self.recent_activity(selection, deadline).await?;
+        let worker_slots = self.find_workers(&lanes, &activity, deadline).await?;
         let mut observations = Observations {
-            activity: self.recent_activity(selection, deadline).await?,
-            has_worker: self.find_workers(&lanes, deadline).await?,
+            activity,
+            worker_slots,
             slow: BTreeMap::new(),
             clock,
         };
@@ -106,18 +108,28 @@ impl Api {
         self.fold_stats(source, deadline, BTreeMap::new(), add).await
     }
 
-    /// For each tenant, queue and kind with available jobs that no worker accepts, returns whether any connected worker
-    /// handles that queue and kind.
-    async fn find_workers(&self, lanes: &[LaneLoad], deadline: Instant) -> Result<BTreeMap<SeriesKey, bool>, Error> {
-        let unserved = lanes.iter().filter(|lane| !lane.served && lane.available > 0);
-        let unserved: BTreeMap<SeriesKey, u32> = unserved.map(|lane| (series_of(lane), lane.number)).collect();
+    /// Returns the slots per connected worker for each tenant, queue and kind that has unserved jobs, or recent
+    /// `activity` but no jobs.
+    async fn find_workers(
+        &self,
+        lanes: &[LaneLoad],
+        activity: &BTreeMap<SeriesKey, [Window; 2]>,
+        deadline: Instant,
+    ) -> Result<BTreeMap<SeriesKey, u32>, Error> {
+        let mut wanted: BTreeSet<SeriesKey> = activity.keys().cloned().collect();
+        for lane in lanes {
+            wanted.remove(&series_of(lane));
+        }
+        wanted.extend(lanes.iter().filter(|lane| !lane.served).map(series_of));
         let mut found = BTreeMap::new();
-        for page in Vec::from_iter(unserved).chunks(SERIES_PER_LOCK) {
+        for page in Vec::from_iter(wanted).chunks(SERIES_PER_LOCK) {
             self.raft().read(|core| {
-                found.extend(
-                    page.iter()
-                        .map(|(series, lane)| (series.clone(), core.has_worker_for_kind(*lane))),
-                );
+                for series in page {
+                    let (tenant, queue, kind) = series;
+                    if let Some(slots) = core.worker_slots_for(*tenant, queue, kind) {
+                        found.insert(series.clone(), slots);
+                    }
+                }
             });
             pause(deadline).await?;
         }

@@ -175,7 +175,7 @@ fn unavailable_jobs_do_not_count_as_arrivals() {
 #[test]
 fn unroutable_jobs_need_no_workers() {
     let connected = |started| Observations {
-        has_worker: [(series_of(&lane(0, 0, None)), true)].into(),
+        worker_slots: [(series_of(&lane(0, 0, None)), 4)].into(),
         ..activity(100, started)
     };
     let unroutable = || unserved(waiting_for(2 * TARGET, lane(1_000, 0, Some(2_000))));
