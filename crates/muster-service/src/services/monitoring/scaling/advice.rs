@@ -105,7 +105,8 @@ pub(super) fn advise(demands: &[Demand], target: Millis, given_slots: u32) -> v1
         given => given,
     };
     let (slots, limited) = needed_slots(demands, target, slots_per_worker);
-    let needs_worker = slots > 0.0 || demands.iter().any(|demand| demand.prospect == Prospect::Unproven);
+    let may_start = |demand: &Demand| matches!(demand.prospect, Prospect::Startable | Prospect::Unproven);
+    let needs_worker = slots > 0.0 || demands.iter().any(may_start);
     // The tolerance prevents a rounding error from requesting another worker.
     let slots = ((slots - 1e-6).ceil() as u32).max(needs_worker.into());
     let timed = lanes().filter_map(|lane| Some((lane.mean_run?, lane.available + lane.running)));

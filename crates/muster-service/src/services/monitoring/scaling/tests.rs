@@ -208,3 +208,8 @@ fn slots_that_multi_slot_jobs_leave_unused_count_as_needed() {
     assert_eq!(workers(3, long()), 10, "a worker with 4 slots runs one job at a time");
     assert_eq!(workers(3, waiting_for(TARGET + 1, lane(1, 10, Some(50)))), 10);
 }
+
+#[test]
+fn jobs_that_were_enqueued_long_before_they_ran_keep_one_worker() {
+    assert_eq!(slots(&[], &activity(0, 1)), 1);
+}
