@@ -75,10 +75,8 @@ impl Core {
     pub(crate) fn rolled_back_by(&self, lane: &Lane, rollout: &RolloutRow, class: &WorkerClass) -> Option<&RolloutRow> {
         let (build, route) = (class.build()?, &self.dispatch.routes.get(lane.route).key);
         let tenant = self.tenants[lane.tenant].row.id;
-        let is_overridden =
-            |row: &RolloutRow| *build == rollout.build && row.rollback_index < rollout.id && !rollout.excludes(build);
         let mut covering = self.rollouts.covering(tenant, &route.queue, &route.kind);
-        covering.find(|row| row.excludes(build) && !is_overridden(row))
+        covering.find(|row| row.excludes(build) && !rollout.overrides(row, build))
     }
 
     /// Returns the time until which a lane's jobs wait for departed workers of their own side of the rollout (new or

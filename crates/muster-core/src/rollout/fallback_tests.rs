@@ -276,6 +276,29 @@ fn a_rollback_also_applies_to_an_overlapping_rollout_of_the_same_build() {
 }
 
 #[test]
+fn a_queue_rollback_reports_a_kind_whose_own_rollout_it_leaves_without_a_worker() {
+    let mut bed = Harness::new();
+    connect(&mut bed, CANARY, "v2", 9);
+    let of_queue = |bed: &Harness| -> Vec<RolloutRule> {
+        let row = bed
+            .core
+            .rollouts(ALL_TENANTS)
+            .find(|row| row.level == LimitLevel::Queue)
+            .unwrap();
+        bed.core.rollout_problems(row, true).iter().map(rule_of).collect()
+    };
+    change_for_queue(&mut bed, RolloutAction::Set(settings("v2", 100)));
+    change(&mut bed, RolloutAction::Set(settings("v2", 100)));
+    change_for_queue(&mut bed, RolloutAction::RollBack);
+    assert_eq!(of_queue(&bed), [RolloutRule::RolledBack]);
+
+    // A rollout that starts after the rollback overrides it.
+    change(&mut bed, RolloutAction::Delete);
+    change(&mut bed, RolloutAction::Set(settings("v2", 100)));
+    assert_eq!(of_queue(&bed), []);
+}
+
+#[test]
 fn a_job_that_failed_on_the_canary_is_retried_on_the_stable_build() {
     let (old, new) = old_and_new(|level| {
         let mut bed = started_at_level(level, 9, settings("v2", 100));

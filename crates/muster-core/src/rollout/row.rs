@@ -162,6 +162,12 @@ impl RolloutRow {
         self.rejected.contains(build) || (self.state == RolloutState::RolledBack && self.build == *build)
     }
 
+    /// Returns whether this rollout permits `build` although `other` excludes it, because it was started for that build
+    /// after the rollback.
+    pub(crate) fn overrides(&self, other: &Self, build: &Name) -> bool {
+        *build == self.build && other.rollback_index < self.id && !self.excludes(build)
+    }
+
     /// Returns whether jobs with this canary mark are currently routed to the new build or to the stable build.
     pub(crate) fn side_of_mark(&self, mark: LogIndex) -> Side {
         match self.state {

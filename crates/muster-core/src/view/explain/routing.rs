@@ -110,12 +110,23 @@ impl Core {
     /// Returns the kinds that are handled only by workers that the rollout excludes.
     fn uncovered_kinds<'a>(&'a self, row: &'a RolloutRow, key: &RolloutKey) -> BTreeMap<&'a Name, RoutingCause> {
         let strands_stable_jobs = row.state == RolloutState::Active && row.percent < 100 && !row.stable_fallback;
-        let cause = |class: &WorkerClass| match class.build() {
-            Some(build) if row.excludes(build) => Some(excluded_by(row, build, RolloutRule::RolledBack)),
-            Some(build) if *build == row.build && strands_stable_jobs => {
+        let cause = |class: &WorkerClass, kind: &Name| {
+            let build = class.build()?;
+            // A kind's own rollout can take precedence over that of the queue.
+            let applying = || match row.level {
+                LimitLevel::Kind => Some(row),
+                _ => self
+                    .rollouts
+                    .rows
+                    .get(&self.rollouts.find(row.tenant, &row.name, kind)?),
+            };
+            if row.excludes(build) && !applying()?.overrides(row, build) {
+                Some(excluded_by(row, build, RolloutRule::RolledBack))
+            } else if *build == row.build && strands_stable_jobs && applying()?.key() == *key {
                 Some(excluded_by(row, build, RolloutRule::NoStableWorker))
+            } else {
+                None
             }
-            _ => None,
         };
         let (mut covered, mut excluded) = (BTreeSet::new(), BTreeMap::new());
         let classes = self.dispatch.classes().iter().map(|(_, class)| class);
@@ -124,16 +135,15 @@ impl Core {
                 LimitLevel::Kind => vec![&row.name],
                 _ => class.what.kinds.iter().map(|kind| &kind.kind).collect(),
             };
-            match cause(&class.what) {
-                Some(cause) => excluded.extend(kinds.into_iter().map(|kind| (kind, cause.clone()))),
-                None => covered.extend(kinds.into_iter().map(|kind| &**kind)),
+            for kind in kinds {
+                if let Some(cause) = cause(&class.what, kind) {
+                    excluded.insert(kind, cause);
+                } else {
+                    covered.insert(&**kind);
+                }
             }
         }
-        // A kind's own rollout can take precedence over that of the queue.
-        let applies = |kind| {
-            row.level == LimitLevel::Kind || self.rollouts.find(row.tenant, &row.name, kind).as_ref() == Some(key)
-        };
-        excluded.retain(|kind, _| !covered.contains(ANY_KIND) && !covered.contains(&***kind) && applies(*kind));
+        excluded.retain(|kind, _| !covered.contains(ANY_KIND) && !covered.contains(&***kind));
         excluded
     }
 
