@@ -358,7 +358,7 @@ pub enum Effect {
         /// How long jobs wait after the last worker of their build has left, before they may run on the other build, in
         /// milliseconds.
         fallback_after: u64,
-        /// The new build, if the rollout does not let jobs routed to the stable build fall back to it.
+        /// The new build, if this is a stable job that the rollout does not let fall back to it.
         canary_only: Option<Name>,
     },
     /// A job that is about to finish is in debug mode. Precedes its `Ended`.

@@ -300,6 +300,6 @@ pub struct UnservedJob {
     pub job: JobId,
     /// How long the rollout makes a job wait for workers of its own build before it may fall back to the other build.
     pub fallback_after: Millis,
-    /// The worker build that is being rolled out, if jobs routed to the stable build may not fall back to it.
+    /// The worker build that is being rolled out, if this is a stable job that may not fall back to it.
     pub canary_only: Option<Name>,
 }

@@ -316,6 +316,11 @@ fn a_retry_returns_to_the_canary_if_no_stable_worker_can_run_it() {
     close(&mut bed, STABLE);
     bed.enqueue(job(1));
     assert_eq!(retried_on(&mut bed, 1), None, "the stable workers may be restarting");
+    assert_eq!(
+        bed.core.unserved_jobs_in_rollouts()[0].canary_only,
+        None,
+        "the new build may run the retry"
+    );
     bed.tick();
     assert_eq!(assigned(&bed, CANARY), [1].into());
 }

@@ -186,11 +186,17 @@ impl RolloutRow {
         }
     }
 
+    /// Returns whether this rollout selected the jobs with this mark as canaries, including those that are now retried
+    /// on the stable build.
+    pub(crate) fn is_canary(&self, mark: LogIndex) -> bool {
+        mark & !RETRY_MARK == self.id
+    }
+
     /// Returns whether jobs with this canary mark may run on the other build (new or stable) when the build they are
     /// routed to has no workers.
     pub(crate) fn permits_fallback(&self, mark: LogIndex) -> bool {
         match self.state {
-            RolloutState::Active => self.stable_fallback || mark & !RETRY_MARK == self.id,
+            RolloutState::Active => self.stable_fallback || self.is_canary(mark),
             RolloutState::Promoted => true,
             RolloutState::RolledBack => false,
         }

@@ -158,11 +158,13 @@ impl Core {
                 .iter()
                 .any(|class| !self.dispatch.classes()[*class].is_draining());
             let (_, job) = lane.first(0).filter(|_| !is_served)?;
+            // The invariant that reads this result checks `permits_fallback`, so it is not used here.
+            let is_stable_only =
+                rollout.state == RolloutState::Active && !rollout.stable_fallback && !rollout.is_canary(lane.canary);
             Some(UnservedJob {
                 job: self.jobs[job].spec.id,
                 fallback_after: rollout.fallback_after,
-                canary_only: (rollout.state == RolloutState::Active && !rollout.stable_fallback)
-                    .then(|| rollout.build.clone()),
+                canary_only: is_stable_only.then(|| rollout.build.clone()),
             })
         };
         let mut jobs: Vec<_> = self.lanes_in_rollouts().into_iter().filter_map(unserved).collect();
