@@ -207,7 +207,8 @@ features! {
         /// it had started, marks its descendants as replays, and waits again for an event that the original never
         /// received.
         ReplayIsolation,
-        /// The redrive of a dead job that blocks other jobs of its ordering key is exempt from the quota.
+        /// The redrive of a dead job that blocks other jobs of its ordering key is exempt from the quota, and so is a
+        /// retry of its workflow.
         UnblockingRedrives,
         /// A job stays in debug mode when an enqueue with the same unique key replaces its payload and metadata.
         MergeKeepsDebugMode,

@@ -55,15 +55,18 @@ impl Core {
         instead_of: Option<JobRef>,
         from: Option<JobId>,
     ) -> Result<(), Refusal> {
-        let unblocks = || {
-            let held = self.held_order_of(tenant, spec);
-            self.has(Feature::UnblockingRedrives)
-                && held.is_some_and(|(order, dead)| Some(dead) == from && self.orders[order].line.first().is_some())
-        };
         match self.check_quota(tenant, spec, instead_of) {
-            Err(Refusal::QuotaExceeded { .. }) if unblocks() => Ok(()),
+            Err(Refusal::QuotaExceeded { .. }) if self.is_exempt_from_quota(tenant, spec, from) => Ok(()),
             result => result,
         }
+    }
+
+    /// Returns whether `spec` replaces a dead job (`from`) behind which other jobs of its ordering key are blocked, and
+    /// so may exceed the quota.
+    pub(crate) fn is_exempt_from_quota(&self, tenant: TenantRef, spec: &JobSpec, from: Option<JobId>) -> bool {
+        let held = self.held_order_of(tenant, spec);
+        self.has(Feature::UnblockingRedrives)
+            && held.is_some_and(|(order, dead)| Some(dead) == from && self.orders[order].line.first().is_some())
     }
 
     /// Returns whether a job in this state can be redriven at the current level. Release 0.1 allowed only dead jobs.

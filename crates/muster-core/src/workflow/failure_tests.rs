@@ -156,3 +156,43 @@ fn handler_that_finishes_while_blocked_does_not_make_workflow_retryable() {
     assert_eq!(retry_days(&cancel, succeeded()), [1, 0]);
     assert_eq!(retry_days(&expire, dead()), [14, 14]);
 }
+
+#[test]
+fn only_unblocking_retry_may_exceed_quota() {
+    let is_accepted = |other: JobSpec| {
+        at_both_levels(|bed| {
+            bed.jobs_max(2);
+            let mut steps = graph(&[&[], &[(0, Need::Succeeded)]]);
+            steps[0] = strict(steps[0].clone());
+            bed.one(run(steps));
+            bed.end(at(0), dead());
+            let rows = [bed.ended(at(0)), bed.ended(at(1))];
+            for id in [1, 2] {
+                bed.enqueue(JobSpec {
+                    id: JobId(id),
+                    ..other.clone()
+                });
+            }
+            let rerun = |row: &JobRow| {
+                let mut spec = row.redriven(row.spec.id.retried(), 1, u64::MAX, THIRD_RELEASE);
+                spec.extras.get_or_insert_default().member = row.spec.member().cloned().map(Box::new);
+                spec
+            };
+            let retry = WorkflowRetry {
+                tenant: "default".into(),
+                id: flow(bed).id,
+                retries: 0,
+                jobs: rows.iter().map(rerun).collect(),
+                revives: rows.iter().map(|row| Some(row.spec.id)).collect(),
+                ended: EndCounts::default(),
+                parents: vec![],
+                reruns: vec![1, 1],
+                replaces: 0,
+                staged: vec![],
+            };
+            bed.one(WorkflowCommand::Retry(Box::new(retry)).into()) == Reply::WorkflowRetried { jobs: 2 }
+        })
+    };
+    assert_eq!(is_accepted(strict(job(0))), [false, true]);
+    assert_eq!(is_accepted(job(0)), [false, false]);
+}

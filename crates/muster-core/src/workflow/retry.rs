@@ -55,7 +55,19 @@ impl Core {
             return Err(Refusal::WorkflowConflict(id));
         }
         self.insert_staged_events(of, &mut retry)?;
-        if let Some(refusals) = self.refuse_all(&retry.jobs) {
+        // The steps are accepted together, so the exemption of one step applies to all of them.
+        let is_exempt =
+            (retry.jobs.iter().zip(&retry.revives)).any(|(spec, from)| self.is_exempt_from_quota(tenant, spec, *from));
+        let is_waived = |refusal: &Refusal| {
+            is_exempt
+                && matches!(
+                    refusal,
+                    Refusal::QuotaExceeded { .. } | Refusal::OtherItemRefused { .. }
+                )
+        };
+        if let Some(refusals) = self.refuse_all(&retry.jobs)
+            && !refusals.iter().all(is_waived)
+        {
             return Ok(Reply::EnqueuedMany(refusals.into_iter().map(Err).collect()));
         }
         self.withdraw(&live);

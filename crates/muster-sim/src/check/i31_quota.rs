@@ -54,6 +54,15 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     let mut replay_keys: HashMap<Id, (&Name, &Name, &Name), Fast> = HashMap::default();
     let mut strict: HashSet<Id, Fast> = HashSet::default();
     for (index, entry) in &facts.entries {
+        // The workflow retries that replace a job with a strict ordering key.
+        let unblocking_retries: HashSet<u64, Fast> = (entry.effects.iter())
+            .filter_map(|effect| match effect {
+                Effect::Accepted(job) if job.member.is_some() && strict.contains(&job.redrives?) => {
+                    Some(job.extras.retry)
+                }
+                _ => None,
+            })
+            .collect();
         for effect in &entry.effects {
             match effect {
                 Effect::Quota { tenant, quota } => {
@@ -75,7 +84,9 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     replay_keys.extend(key.filter(|_| job.extras.is_replay).map(|key| (job.job, key)));
                     strict.extend(job.claims.strict.then_some(job.job));
                     // The jobs behind a dead job may have filled the quota.
-                    if job.redrives.is_some_and(|dead| strict.remove(&dead)) {
+                    if job.redrives.is_some_and(|dead| strict.remove(&dead))
+                        || (job.member.is_some() && unblocking_retries.contains(&job.extras.retry))
+                    {
                         continue;
                     }
                     // These jobs were promised when the batch was opened or the cancelled job was accepted. Alerts are
