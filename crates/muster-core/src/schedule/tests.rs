@@ -680,3 +680,27 @@ fn skip_counts_a_redriven_run() {
     });
     assert_eq!(ticks, ((1, 0), (0, 1)));
 }
+
+#[test]
+fn redriven_replay_is_not_a_run() {
+    let results = [crate::THIRD_RELEASE, crate::LEVEL_MAX].map(|level| {
+        let mut bed = Harness::at_level(level);
+        create(&mut bed, &spec(Overlap::Skip));
+        tick(&mut bed);
+        let run = bed.started()[0];
+        bed.end(run, succeeded());
+        let replay = bed.ended(run).replayed(JobId(4), 1, u64::MAX, level);
+        bed.one(Command::Redrive {
+            from: JobId(run),
+            spec: Box::new(replay),
+            by: 0,
+        });
+        bed.end(4, failed(false, 0));
+        bed.redrive(&bed.ended(4), 5);
+        tick(&mut bed);
+        let started = bed.started().len();
+        bed.end(5, succeeded());
+        (started, view(&bed).ticks.last_run.unwrap().job == JobId(5))
+    });
+    assert_eq!(results, [(0, true), (1, false)]);
+}

@@ -318,7 +318,7 @@ impl Core {
     /// If a redriven job was created by a schedule, tracks it as an unfinished run, so that the schedule's overlap
     /// policy takes it into account.
     pub(crate) fn track_redriven_run(&mut self, tenant: TenantRef, number: JobRef) {
-        let name = self.jobs[number].spec.run_of().map(|(name, _)| Name::from(name));
+        let name = self.schedule_name_of(number).map(Name::from);
         let id = name.and_then(|name| self.schedules.id(self.tenants[tenant].row.id, &name));
         let row = id.and_then(|id| self.schedules.rows.get(&id));
         if let Some(row) =
@@ -339,7 +339,7 @@ impl Core {
             sequence: 0,
         };
         let jobs = self.tenants[TenantRef::of(row.tenant)].jobs.range(since..);
-        let is_run = |number: &JobRef| (self.jobs[*number].spec.run_of()).is_some_and(|(name, _)| name == &*row.name);
+        let is_run = |number: &JobRef| self.schedule_name_of(*number) == Some(&*row.name);
         let runs: Vec<JobRef> = jobs
             .rev()
             .map(|(_, number)| *number)
@@ -349,6 +349,14 @@ impl Core {
         for number in runs.into_iter().rev() {
             self.track_run(row.id, number);
         }
+    }
+
+    /// Returns the name of the schedule of which a live job is a run. The redrive of a replay is not a run, although it
+    /// has the schedule's metadata.
+    fn schedule_name_of(&self, number: JobRef) -> Option<&str> {
+        let spec = &self.jobs[number].spec;
+        let (name, _) = spec.run_of()?;
+        (!self.treats_as_replay(spec)).then_some(name)
     }
 
     fn track_run(&mut self, id: ScheduleId, number: JobRef) {
@@ -372,7 +380,7 @@ impl Core {
         let Some(id) = name.and_then(|name| self.schedules.id(tenant, &name)) else {
             return;
         };
-        if self.has(Feature::ScheduleLastRun) {
+        if self.has(Feature::ScheduleLastRun) && !self.treats_as_replay(spec) {
             let run = super::FinishedRun {
                 job: spec.id,
                 state,
