@@ -160,6 +160,20 @@ fn redrive_takes_key_from_replay() {
 }
 
 #[test]
+fn redrive_takes_key_from_replay_that_is_blocked_behind_it() {
+    let results = both_levels(|bed| {
+        bed.open(1, 1);
+        bed.enqueue(strict(keyed(ORIGINAL, OnConflict::Reject)));
+        bed.end(ORIGINAL, failed(false, 0));
+        let original = bed.ended(ORIGINAL);
+        replay(bed, &original, REPLAY);
+        bed.redrive(&original, LIVE);
+        (bed.state(REPLAY), bed.row(LIVE).spec.unique().is_some())
+    });
+    assert_eq!(results, ((Some(JobState::Blocked), false), (None, true)));
+}
+
+#[test]
 fn only_started_replay_enqueues_marked_on_cancel_job() {
     let waiting = both_levels(|bed| {
         waiting_replay(bed, with_refund(job(ORIGINAL)));

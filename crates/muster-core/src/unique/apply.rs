@@ -80,12 +80,14 @@ impl Core {
     }
 
     /// Removes the unique key from the redrive of `dead` if a job that is blocked behind `dead` holds that key. Otherwise each would wait for
-    /// the other. Their ordering key keeps the two from running at the same time.
+    /// the other. Their ordering key keeps the two from running at the same time. Live work takes the key from a
+    /// replay instead.
     pub(crate) fn yield_unique_key(&self, tenant: TenantRef, spec: &mut JobSpec, dead: JobId) {
         let taken = key_of(tenant, spec).and_then(|key| self.current_claims(&key));
         if self.has(Feature::RedriveKeepsOrder)
             && let Some(successor) = taken.and_then(|taken| self.live_number(taken.holder))
             && self.held_order_of(tenant, spec) == Some((self.jobs[successor].order, dead))
+            && (self.treats_as_replay(spec) || !self.is_replay(successor))
             && let Some(extras) = &mut spec.extras
         {
             extras.unique = None;
