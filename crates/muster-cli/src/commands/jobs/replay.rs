@@ -125,8 +125,8 @@ pub(super) async fn run(run: &Run, args: ReplayArgs) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!(
-        "{} of {} counted job(s) left the history before their turn, because their retention ended or they were purged; \
-         use a higher --rate or a longer retention",
+        "{} of {} counted job(s) left the history before their turn, or were earlier runs of a job with an ordering key; \
+         if their retention ended, use a higher --rate or a longer retention",
         human::count(missing),
         human::count(jobs)
     );

@@ -88,8 +88,10 @@ impl Sorting {
         Ok(Some(Page { jobs, next }))
     }
 
+    /// Adds a job that the scan has found. A job and its redrives share a sequence number, and a replay's filter can match
+    /// several of them. Only the first that is found, which is the latest run, is kept.
     fn insert(&mut self, sequence: u64, job: JobId) {
-        self.jobs.insert(sequence, job);
+        self.jobs.entry(sequence).or_insert(job);
         if self.jobs.len() > SORTED_MAX {
             self.jobs.pop_last();
             self.truncated = true;
@@ -131,4 +133,18 @@ fn finished_before_start(row: &RedriveRow) -> JobFilter {
         filter.ended_before = row.begun_at + 1;
     }
     filter
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sorting_keeps_latest_run_of_a_job() {
+        let mut sorting = Sorting::default();
+        // The history lists a redrive before its original.
+        sorting.insert(7, JobId(2));
+        sorting.insert(7, JobId(1));
+        assert_eq!(sorting.jobs, BTreeMap::from([(7, JobId(2))]));
+    }
 }
