@@ -34,6 +34,9 @@ pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, comman
     match (command, reply) {
         (Command::Enqueue(spec), Reply::Enqueued(reply)) => requested(effects, rows, spec, reply),
         (Command::Enqueue(_), Reply::Refused(refusal)) => effects.extend(conflict(refusal)),
+        (Command::Redrive { spec, .. }, Reply::Refused(refusal)) if !spec.is_replay() => {
+            effects.extend(conflict(refusal))
+        }
         (Command::Redrive { spec, from, by }, Reply::Enqueued(reply)) => {
             let mut spec = JobSpec::clone(spec);
             // The redriven job may have been created without its unique key, if a later job with the same ordering key

@@ -1,6 +1,6 @@
 //! I50: an enqueue is never merged into a replay (a rerun of a finished job), and a replay's children, redrive and
-//! `on_cancel` job are also marked as replays. Checked against the log. The `on_cancel` checker (I43) verifies that a
-//! cancelled replay enqueues its `on_cancel` job only if it started.
+//! `on_cancel` job are also marked as replays, but no other job is. Checked against the log. The `on_cancel` checker
+//! (I43) verifies that a cancelled replay enqueues its `on_cancel` job only if it started.
 
 use std::collections::HashSet;
 
@@ -26,10 +26,13 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                         replays.insert(job.job);
                         descendants.extend(job.extras.on_cancel);
                     }
-                    if is_replay && !job.extras.is_replay {
-                        findings.add_violation([entry.line], || {
-                            format!("at index {index} job {} comes from a replay but is not marked", job.job)
-                        });
+                    if is_replay != job.extras.is_replay {
+                        let wrong = if is_replay {
+                            "comes from a replay but is not marked"
+                        } else {
+                            "is wrongly marked as a replay"
+                        };
+                        findings.add_violation([entry.line], || format!("at index {index} job {} {wrong}", job.job));
                     }
                 }
                 Effect::Children { job, children } if replays.contains(job) => descendants.extend(children),
@@ -68,6 +71,7 @@ mod tests {
             &[
                 &|history| after_replay(history, vec![Effect::Absorbed { by: id(9) }]),
                 &|history| after_replay(history, child(false)),
+                &|history| after_replay(history, vec![accepted_as(id(11), |job| job.extras.is_replay = true)]),
                 &|history| after_replay(history, vec![accepted(id(10), 0)]),
                 &|history| after_replay(history, vec![accepted_as(id(11), |job| job.redrives = Some(id(9)))]),
             ],

@@ -138,7 +138,7 @@ impl<'f> State<'f> {
 
     fn accept(&mut self, index: u64, job: &'f AcceptedJob) {
         // A redrive repairs a batch. A workflow needs its step until a retry replaces it.
-        if let Some(original) = job.redrives.or(job.extras.replays).filter(|job| !self.is_step(*job)) {
+        if let Some(original) = job.redrives.filter(|job| !self.is_step(*job)) {
             self.release(original, index);
         }
         if job.member.is_some() || job.batch.is_some() {
@@ -382,6 +382,14 @@ mod tests {
                 // The quota deletes a needed job.
                 &|history| workflow(history, None, 1, vec![deletion()]),
                 &|history| failed_batch(history, QUOTA, vec![]),
+                // A replay does not repair the batch.
+                &|history| {
+                    failed_batch(
+                        history,
+                        QUOTA,
+                        vec![accepted_as(OTHER, |job| job.extras.replays = Some(JOB))],
+                    );
+                },
             ],
         );
     }
