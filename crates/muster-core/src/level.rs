@@ -220,6 +220,9 @@ features! {
         AlertsRememberDestinations,
         /// Alert rules for expired jobs and blocked ordering keys, and a minimum duration for any rule.
         ExtendedAlertRules,
+        /// Statistics also count the outcomes of alert notifications separately, so that alert rules can monitor the
+        /// application's jobs of the same queue and kind.
+        NotificationStatistics,
         /// A dead workflow step whose ordering key is released is still retained while its workflow is running or can be
         /// retried.
         ReleasedStepsRetained,

@@ -47,8 +47,8 @@ mod view;
 mod workflow;
 
 pub use crate::alert::{
-    AlertAction, AlertChange, AlertCommand, AlertCondition, AlertDestination, AlertGrouping, AlertRow, AlertRule,
-    FiringAlert,
+    ALERT_EVENTS, AlertAction, AlertChange, AlertCommand, AlertCondition, AlertDestination, AlertGrouping, AlertRow,
+    AlertRule, FiringAlert,
 };
 pub use crate::apply::CHILD_REFUSED;
 pub use crate::attempt::{Attempt, AttemptEnd, Attempts};
@@ -109,8 +109,8 @@ pub use crate::schedule::{
     instant_text, scheduled_job,
 };
 pub use crate::stats::{
-    ALL_TENANTS, BUCKET_BOUNDS, CLUSTER_SERIES_MAX, Counts, Histogram, LastFailure, Minute, OVERSIZED_BYTES,
-    RecentStats, Resolution, Series, StatsRow, StatsScope, TENANT_SERIES_MAX,
+    ALL_TENANTS, BUCKET_BOUNDS, CLUSTER_SERIES_MAX, Counts, Histogram, LastFailure, Minute, NotificationCounts,
+    OVERSIZED_BYTES, RecentStats, Resolution, Series, StatsRow, StatsScope, TENANT_SERIES_MAX,
 };
 pub use crate::step::{STEP_NAME_MAX, STEPS_BYTES_MAX, STEPS_MAX, Step, StepReport};
 pub use crate::storage::restore::RestoreError;

@@ -197,6 +197,43 @@ async fn application_jobs_of_a_notification_kind_are_monitored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn notifications_in_an_application_queue_cause_no_alerts() {
+    let (server, node) = start().await;
+    let failure_rate = json!({ "failureRate": { "percent": 0, "minAttempts": 1 } });
+    for (name, mut rule) in [
+        ("backlog", json!({ "backlog": 0 })),
+        ("expired", json!({ "expiredJobs": 1 })),
+        ("failures", failure_rate),
+        ("latency", json!({ "latency": "30s" })),
+    ] {
+        rule["name"] = json!(name);
+        rule["notify"] = json!([{ "kind": "page", "queue": "default" }]);
+        node.call("AlertService/SetAlertRule", json!({ "rule": rule })).await;
+    }
+    let on_firing = json!({ "name": "chat", "event": "muster.alert.firing", "job": { "kind": "chat" } });
+    node.call("EventService/SetEventRule", json!({ "rule": on_firing }))
+        .await;
+
+    node.enqueue([json!({ "kind": "page" })]).await;
+    advance(&server, MINUTE).await;
+    until_firing(&node, &["backlog page", "latency page"]).await;
+    assert_eq!(node.run("page", None).await.len(), 3);
+
+    // Only notifications remain. They wait, fail, wait again and finally expire.
+    advance(&server, MINUTE).await;
+    until_firing(&node, &[]).await;
+    assert_eq!(
+        notifications(&node, Some("PagerDown")).await,
+        ["backlog resolved", "latency resolved"]
+    );
+    advance(&server, MINUTE).await;
+    until_firing(&node, &[]).await;
+    advance(&server, 2 * DAY).await;
+    assert!(node.run("page", None).await.is_empty());
+    assert_eq!(node.run("chat", None).await.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retried_test_call_sends_one_notification() {
     let (server, node) = start().await;
     set(&node, "backlog", json!({ "backlog": 9 })).await;

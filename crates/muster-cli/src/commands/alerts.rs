@@ -95,7 +95,7 @@ pub struct RuleArgs {
     /// Notify by enqueueing a job of this kind
     #[arg(long, value_name = "KIND")]
     notify_kind: Option<String>,
-    /// Queue of the --notify-kind job; rules ignore notifications only in the default queue [default: alerts]
+    /// Queue of the --notify-kind job [default: alerts]
     #[arg(long, value_name = "QUEUE", requires = "notify_kind")]
     notify_queue: Option<String>,
 }

@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 pub use row::{AlertCondition, AlertDestination, AlertGrouping, AlertRow, AlertRule, FiringAlert};
 
 use crate::apply::out_of_range;
-use crate::core::Core;
-use crate::event::{EventCommand, NewEvent};
-use crate::jobs::job::JobSpec;
+use crate::core::{Core, SYSTEM_TENANT};
+use crate::event::{EVENT_NAME_KEY, EventCommand, NewEvent};
+use crate::jobs::job::{JobSpec, Origin};
 use crate::level::Feature;
 use crate::protocol::command::Command;
 use crate::protocol::hash::{Effect, digest, text};
@@ -23,6 +23,9 @@ use crate::protocol::reply::{Refusal, Reply};
 use crate::ranges::{
     self, ALERT_DESTINATIONS_MAX, ALERT_MIN_DURATION_MAX, ALERT_RULES_MAX, ALERT_WINDOW, ALERTS_FIRING_MAX, SPAN_MAX,
 };
+
+/// The names of the events that an alert publishes when it fires and when it resolves.
+pub const ALERT_EVENTS: [&str; 2] = ["muster.alert.firing", "muster.alert.resolved"];
 
 /// A change to one alert rule of a tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,6 +109,22 @@ impl AlertCommand {
                 .collect(),
             _ => Vec::new(),
         }
+    }
+}
+
+impl JobSpec {
+    /// Returns whether an alert created this job, directly or through an event rule. Alert rules ignore such jobs, so
+    /// that one notification cannot cause another. The system tenant is excluded, because its rules monitor the webhook
+    /// deliveries of other tenants.
+    pub(crate) fn is_notification(&self) -> bool {
+        let is_from_alert = match self.origin {
+            Origin::Alert => true,
+            Origin::Event => self
+                .metadata_value(EVENT_NAME_KEY)
+                .is_some_and(|event| ALERT_EVENTS.contains(&event)),
+            _ => false,
+        };
+        is_from_alert && &*self.tenant != SYSTEM_TENANT
     }
 }
 

@@ -47,6 +47,9 @@ impl Core {
         let (state, lane) = (job.state, job.lane);
         if state == JobState::Available {
             self.dispatch.lanes[lane].insert(job.spec.priority, job.place(number));
+            if job.spec.is_notification() {
+                self.dispatch.notifications.insert((lane, number));
+            }
             if self.dispatch.lanes[lane].rollout.is_some() {
                 self.entry.unmarked.push(number);
             }
@@ -68,6 +71,7 @@ impl Core {
         let job = &self.jobs[number];
         if job.state == JobState::Available {
             self.dispatch.lanes[job.lane].remove(job.spec.priority, job.place(number));
+            self.dispatch.notifications.remove(&(job.lane, number));
         }
     }
 

@@ -170,6 +170,12 @@ impl Lane {
         self.levels.iter().filter_map(|(_, jobs)| Some(jobs.first()?.0)).min()
     }
 
+    /// Returns the time at which the longest-waiting job for which `is_selected` returns true became available.
+    pub(crate) fn oldest_of(&self, is_selected: impl Fn(JobRef) -> bool) -> Option<Timestamp> {
+        let first = |jobs: &Fifo| jobs.iter().find(|(_, _, job)| is_selected(*job));
+        self.levels.iter().filter_map(|(_, jobs)| Some(first(jobs)?.0)).min()
+    }
+
     /// Returns the number of available jobs.
     pub(crate) fn available(&self) -> usize {
         self.levels.iter().map(|(_, jobs)| jobs.len()).sum()

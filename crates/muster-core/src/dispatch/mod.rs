@@ -43,10 +43,10 @@ mod sessions;
 mod settings;
 mod tags;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::collections::refs::{ClassRef, LaneRef};
+use crate::collections::refs::{ClassRef, JobRef, LaneRef};
 use crate::collections::slab::Slab;
 use crate::collections::table::Table;
 use crate::core::Core;
@@ -80,6 +80,8 @@ pub(crate) struct Dispatch {
     lane_of: Table<u64, LaneRef>,
     /// The number of lanes (groups of similar jobs) that are in the wait list of a limiter.
     parked: u32,
+    /// The available alert notification jobs and their lanes. It is used only by views.
+    notifications: BTreeSet<(LaneRef, JobRef)>,
     routes: Routes,
     classes: Slab<ClassRef, Class>,
     class_of: BTreeMap<Arc<WorkerClass>, ClassRef>,
@@ -136,6 +138,10 @@ impl Core {
 impl Dispatch {
     pub(crate) fn lanes(&self) -> &Slab<LaneRef, Lane> {
         &self.lanes
+    }
+
+    pub(crate) fn notifications(&self) -> &BTreeSet<(LaneRef, JobRef)> {
+        &self.notifications
     }
 
     pub(crate) fn routes(&self) -> &Routes {

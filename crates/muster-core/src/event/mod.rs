@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 pub use command::{EventCommand, NewEvent, Published};
 pub use row::{EventWait, KeptEventRow, ReceivedEvent};
-pub(crate) use rules::EventRules;
+pub(crate) use rules::{EVENT_NAME_KEY, EventRules};
 pub use rules::{EventRule, EventRuleRow};
 pub(crate) use waits::Waits;
 

@@ -25,6 +25,9 @@ const RULE_MEMORY: u64 = 2_048;
 /// In the unique key or ordering key of an event rule's job template, this text is replaced with the key of each event.
 const EVENT_KEY: &str = "{key}";
 
+/// The metadata key under which an event rule's job has the name of its event.
+pub(crate) const EVENT_NAME_KEY: &str = "muster-event";
+
 /// A rule that creates a job for each matching event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRule {
@@ -109,7 +112,7 @@ impl Default for EventRules {
         Self {
             rows: Rows::default(),
             index: Index::new(),
-            keys: ["muster-event", "muster-event-id", "muster-rule"].map(Name::from),
+            keys: [EVENT_NAME_KEY, "muster-event-id", "muster-rule"].map(Name::from),
         }
     }
 }

@@ -205,7 +205,7 @@ pub struct OrderView {
     pub held_by: Option<JobId>,
     /// The earliest unfinished job with this ordering key.
     pub first: Option<JobId>,
-    /// The kind of the job `first`.
+    /// The kind under which alert rules count the job `first`, or `None` if it is an alert notification.
     pub first_kind: Option<Name>,
     /// The number of unfinished jobs with this ordering key.
     pub jobs: u64,

@@ -54,6 +54,11 @@ impl Core {
         add(self.stats.counts(slot));
     }
 
+    /// Returns 1 if the job's outcome is also counted as that of an alert notification, and otherwise 0.
+    fn notification_count(&self, spec: &JobSpec) -> u64 {
+        u64::from(spec.is_notification() && self.has(Feature::NotificationStatistics))
+    }
+
     pub(crate) fn count_enqueued(&mut self, job: JobRef) {
         let (lane, bytes) = (self.jobs[job].lane, payload_bytes(&self.jobs[job].spec));
         self.count_in_lane(lane, |counts| {
@@ -88,6 +93,7 @@ impl Core {
                 class,
             })
         });
+        let notification = self.notification_count(&job.spec);
         self.count_in_lane(job.lane, |counts| {
             counts.slot_ms = counts.slot_ms.saturating_add(slot_ms);
             if end.has_run_time() {
@@ -95,6 +101,7 @@ impl Core {
             }
             if failure.is_some() {
                 counts.failed += 1;
+                counts.notifications.failed += notification;
                 counts.failed_slot_ms = counts.failed_slot_ms.saturating_add(slot_ms);
                 counts.last_failure = failure;
             } else if !matches!(
@@ -123,13 +130,23 @@ impl Core {
         };
         let bytes = payload_bytes(&row.spec) + row.result.len() as u64;
         let is_lost_job = matches!(row.state, JobState::Dead | JobState::Expired);
+        let notification = self.notification_count(&row.spec);
         self.count_in_series(lane, is_lost_job, |counts| {
             counts.stored_byte_seconds += u128::from(bytes) * u128::from(until.saturating_sub(row.enqueued_at) / 1_000);
             match row.state {
-                JobState::Succeeded => counts.succeeded += 1,
-                JobState::Dead => counts.dead += 1,
+                JobState::Succeeded => {
+                    counts.succeeded += 1;
+                    counts.notifications.succeeded += notification;
+                }
+                JobState::Dead => {
+                    counts.dead += 1;
+                    counts.notifications.dead += notification;
+                }
                 JobState::Cancelled => counts.cancelled += 1,
-                _ => counts.expired += 1,
+                _ => {
+                    counts.expired += 1;
+                    counts.notifications.expired += notification;
+                }
             }
         });
     }

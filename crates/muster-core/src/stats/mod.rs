@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 pub use histogram::{BUCKET_BOUNDS, Histogram};
 pub use row::{
-    ALL_TENANTS, CLUSTER_SERIES_MAX, Counts, LastFailure, OVERSIZED_BYTES, Resolution, Series, StatsRow,
-    TENANT_SERIES_MAX,
+    ALL_TENANTS, CLUSTER_SERIES_MAX, Counts, LastFailure, NotificationCounts, OVERSIZED_BYTES, Resolution, Series,
+    StatsRow, TENANT_SERIES_MAX,
 };
 
 use self::row::Allowance;

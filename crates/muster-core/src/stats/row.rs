@@ -101,6 +101,28 @@ pub struct LastFailure {
     pub class: Name,
 }
 
+/// The outcomes of alert notification jobs. They are also included in the fields of [`Counts`] with the same names.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NotificationCounts {
+    /// Notifications that succeeded.
+    pub succeeded: u64,
+    /// Attempts that failed, timed out or lost their worker.
+    pub failed: u64,
+    /// Notifications that became dead.
+    pub dead: u64,
+    /// Notifications that expired.
+    pub expired: u64,
+}
+
+impl NotificationCounts {
+    fn add(&mut self, other: &Self) {
+        self.succeeded += other.succeeded;
+        self.failed += other.failed;
+        self.dead += other.dead;
+        self.expired += other.expired;
+    }
+}
+
 macro_rules! counts {
     ($($(#[$about:meta])* $field:ident: $type:ty,)+) => {
         /// The job activity and resource usage of one tenant, queue and kind during an interval.
@@ -113,6 +135,8 @@ macro_rules! counts {
             $($(#[$about])* pub $field: $type,)+
             /// The most recent failed attempt.
             pub last_failure: Option<Box<LastFailure>>,
+            /// The part of the outcomes that belongs to alert notifications.
+            pub notifications: NotificationCounts,
         }
 
         impl Counts {
@@ -120,6 +144,7 @@ macro_rules! counts {
             pub fn add(&mut self, other: &Self) {
                 self.wait.add(&other.wait);
                 self.run.add(&other.run);
+                self.notifications.add(&other.notifications);
                 $(self.$field = self.$field.saturating_add(other.$field);)+
                 let order = |counts: &Self| counts.last_failure.as_ref().map(|failure| (failure.at, failure.job));
                 if order(other) > order(self) {

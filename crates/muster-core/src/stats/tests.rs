@@ -106,6 +106,27 @@ fn dead_job_is_counted_under_its_kind_beyond_the_series_limit() {
 }
 
 #[test]
+fn notifications_are_counted_separately_after_the_upgrade() {
+    for (level, expected) in [(THIRD_RELEASE, 0), (LEVEL_MAX, 1)] {
+        let mut bed = Harness::at_level(level);
+        bed.open(1, 99);
+        bed.enqueue(job(1));
+        bed.enqueue(JobSpec {
+            origin: Origin::Alert,
+            ..job(2)
+        });
+        bed.end(1, failed(false, 0));
+        bed.end(2, failed(false, 0));
+        let counts = mail_counts(&bed).unwrap();
+        assert_eq!((counts.failed, counts.dead), (2, 2));
+        assert_eq!(
+            (counts.notifications.failed, counts.notifications.dead),
+            (expected, expected)
+        );
+    }
+}
+
+#[test]
 fn kind_of_a_failure_rate_rule_is_counted_separately_beyond_the_series_limit() {
     for (level, expected) in [(THIRD_RELEASE, None), (LEVEL_MAX, Some(1))] {
         let mut bed = Harness::at_level(level);

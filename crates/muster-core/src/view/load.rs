@@ -1,7 +1,7 @@
 //! The current job counts of each lane (a tenant's jobs with the same routing and limits), from which queue depths,
 //! alerts and scaling advice are computed.
 
-use crate::collections::refs::{LaneRef, Position, SessionRef};
+use crate::collections::refs::{JobRef, LaneRef, Position, SessionRef};
 use crate::core::Core;
 use crate::dispatch::Lane;
 use crate::protocol::ids::{Millis, Name, TenantId, Timestamp};
@@ -92,6 +92,23 @@ impl Core {
             .map(|(_, slots)| slots)
     }
 
+    /// Like [`Self::lane_loads`] for all tenants, but `available` and `oldest` exclude alert notifications.
+    pub fn lane_loads_for_alerts(&self, from: u32, budget: usize) -> (Vec<LaneLoad>, Option<u32>) {
+        let (mut loads, next) = self.lane_loads(None, from, budget);
+        let notifications = self.dispatch.notifications();
+        for load in &mut loads {
+            let lane = LaneRef::from_raw(load.number);
+            let count = notifications
+                .range((lane, JobRef::FIRST)..=(lane, JobRef::LAST))
+                .count();
+            if count > 0 {
+                load.available -= count as u64;
+                load.oldest = self.dispatch.lanes()[lane].oldest_of(|job| !notifications.contains(&(lane, job)));
+            }
+        }
+        (loads, next)
+    }
+
     /// Finds long-running attempts: returns the lane (group of similar jobs) of each running attempt that started
     /// before the replicated time `before`. Examines worker sessions from the position `from` until it has seen about
     /// `budget` attempts. The second value is the position at which to continue.
@@ -157,6 +174,29 @@ impl Core {
 mod tests {
     use crate::testing::*;
     use crate::*;
+
+    #[test]
+    fn alert_rules_see_no_waiting_notifications() {
+        let waiting = |bed: &Harness| {
+            let (loads, _) = bed.core.lane_loads_for_alerts(0, 10);
+            (loads[0].available, loads[0].oldest)
+        };
+        let mut bed = Harness::new();
+        bed.enqueue(JobSpec {
+            origin: Origin::Alert,
+            ..job(1)
+        });
+        assert_eq!(waiting(&bed), (0, None));
+        bed.now += 1_000;
+        bed.enqueue(job(2));
+        let expected = (1, Some(bed.row(2).available_at));
+        assert_eq!(waiting(&bed), expected);
+        bed.core = Core::restore(bed.core.rows().iter().cloned()).unwrap();
+        assert_eq!(waiting(&bed), expected);
+        bed.open(1, 1);
+        assert_eq!(bed.state(1), Some(JobState::Running));
+        assert_eq!(waiting(&bed), expected);
+    }
 
     #[test]
     fn lane_is_draining_while_all_of_its_workers_are() {

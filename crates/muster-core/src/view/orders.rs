@@ -34,7 +34,9 @@ impl Core {
             key: order.key.clone(),
             held_by: order.held.map(|(job, _)| job),
             first: first.map(|spec| spec.id),
-            first_kind: first.map(|spec| spec.kind.clone()),
+            first_kind: first
+                .filter(|spec| !spec.is_notification())
+                .map(|spec| spec.kind.clone()),
             jobs: order.line.len() as u64,
         }
     }

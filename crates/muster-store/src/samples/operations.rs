@@ -39,6 +39,7 @@ fn stats() -> StatsRow {
             job: JobId(7),
             class: "Timeout".into(),
         })),
+        notifications: NotificationCounts::default(),
     };
     let series = vec![Series {
         tenant: TENANT,

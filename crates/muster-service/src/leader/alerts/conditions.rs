@@ -52,9 +52,8 @@ pub(super) struct Observations {
     pub(super) waiting: BTreeMap<(Name, Name), Waiting>,
     /// The schedules whose latest run failed, or that recently missed a scheduled time.
     pub(super) schedules: Vec<ScheduleView>,
-    /// The queues and kinds that contain only alert notifications. Alert rules ignore them, so that a failing
-    /// notification cannot cause another one.
-    pub(super) notifications: BTreeSet<(Name, Name)>,
+    /// The queues and kinds that alert rules ignore entirely, so that a failing notification cannot cause another one.
+    pub(super) ignored: BTreeSet<(Name, Name)>,
 }
 
 fn readable(time: Millis) -> String {
@@ -132,7 +131,7 @@ impl Observations {
     /// empty name for the total. Returns `None` if the rule ignores these jobs.
     fn subject(&self, rule: &AlertRule, queue: &Name, kind: &Name) -> Option<Name> {
         let is_selected = rule.selects(queue, kind);
-        (is_selected && !self.notifications.contains(&(queue.clone(), kind.clone()))).then(|| match rule.grouping {
+        (is_selected && !self.ignored.contains(&(queue.clone(), kind.clone()))).then(|| match rule.grouping {
             AlertGrouping::Kind => kind.clone(),
             AlertGrouping::Queue => queue.clone(),
             AlertGrouping::Total => Name::default(),
@@ -222,7 +221,10 @@ fn problem(rule: &AlertRule, scope: &str, counts: &Counts, waiting: &Waiting, is
         .as_ref()
         .map(|failure| format!(" The latest error is {:?} in job {}.", failure.class, failure.job));
     let cause = cause.unwrap_or_default();
-    let (failed, attempts) = (counts.failed, counts.failed + counts.succeeded);
+    let notifications = counts.notifications;
+    let failed = counts.failed - notifications.failed;
+    let attempts = failed + (counts.succeeded - notifications.succeeded);
+    let (dead, expired) = (counts.dead - notifications.dead, counts.expired - notifications.expired);
     match rule.condition {
         AlertCondition::FailureRate { percent, min_attempts } => {
             // Backoff reduces the number of attempts, which must not resolve an alert while they still fail.
@@ -230,13 +232,13 @@ fn problem(rule: &AlertRule, scope: &str, counts: &Counts, waiting: &Waiting, is
             (is_enough && failed * 100 > attempts * u64::from(percent))
                 .then(|| format!("{failed} of {attempts} attempts{scope} failed in the last {window}.{cause}"))
         }
-        AlertCondition::DeadJobs(least) => (counts.dead >= least).then(|| {
-            let jobs = if counts.dead == 1 { "job" } else { "jobs" };
-            format!("{} {jobs}{scope} became dead in the last {window}.{cause}", counts.dead)
+        AlertCondition::DeadJobs(least) => (dead >= least).then(|| {
+            let jobs = if dead == 1 { "job" } else { "jobs" };
+            format!("{dead} {jobs}{scope} became dead in the last {window}.{cause}")
         }),
-        AlertCondition::ExpiredJobs(least) => (counts.expired >= least).then(|| {
-            let jobs = if counts.expired == 1 { "job" } else { "jobs" };
-            format!("{} {jobs}{scope} expired in the last {window}.", counts.expired)
+        AlertCondition::ExpiredJobs(least) => (expired >= least).then(|| {
+            let jobs = if expired == 1 { "job" } else { "jobs" };
+            format!("{expired} {jobs}{scope} expired in the last {window}.")
         }),
         AlertCondition::BlockedKeys(least) => (waiting.blocked_keys >= least).then(|| {
             let keys = if waiting.blocked_keys == 1 { "key" } else { "keys" };
@@ -270,7 +272,7 @@ fn problem(rule: &AlertRule, scope: &str, counts: &Counts, waiting: &Waiting, is
 
 #[cfg(test)]
 pub(super) mod tests {
-    use muster_core::{FiringAlert, Series, TenantId};
+    use muster_core::{FiringAlert, NotificationCounts, Series, TenantId};
 
     use super::*;
 
@@ -331,7 +333,7 @@ pub(super) mod tests {
         let seen = Observations {
             now: NOW,
             minutes,
-            notifications: [("q".into(), "page".into())].into(),
+            ignored: [("q".into(), "page".into())].into(),
             ..Observations::default()
         };
         let mut rule = row(
@@ -362,6 +364,35 @@ pub(super) mod tests {
         );
         rule.rule.grouping = AlertGrouping::Total;
         assert!(seen.problems(&rule).is_empty());
+    }
+
+    #[test]
+    fn outcomes_of_notifications_are_subtracted() {
+        let mut shared = minute(0, "mail", 5, 9);
+        let counts = &mut shared.series[0].counts;
+        (counts.dead, counts.expired) = (3, 4);
+        counts.notifications = NotificationCounts {
+            succeeded: 8,
+            failed: 3,
+            dead: 2,
+            expired: 4,
+        };
+        let seen = Observations {
+            now: NOW,
+            minutes: vec![shared],
+            ..Observations::default()
+        };
+        let summary = |condition| seen.problems(&row(condition, AlertGrouping::Total)).remove("");
+        let failure_rate = AlertCondition::FailureRate {
+            percent: 50,
+            min_attempts: 1,
+        };
+        assert_eq!(summary(failure_rate).unwrap(), "2 of 3 attempts failed in the last 2m.");
+        assert_eq!(
+            summary(AlertCondition::DeadJobs(1)).unwrap(),
+            "1 job became dead in the last 2m."
+        );
+        assert_eq!(summary(AlertCondition::ExpiredJobs(1)), None);
     }
 
     #[test]

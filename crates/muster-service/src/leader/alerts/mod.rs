@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use muster_core::ranges::ALERTS_FIRING_MAX;
 use muster_core::{
-    AlertAction, AlertChange, AlertCommand, AlertCondition, AlertDestination, AlertRow, Core, LaneLoad, Name,
-    Resolution, ScheduleView, StatsScope, TenantId, Timestamp,
+    ALERT_EVENTS, AlertAction, AlertChange, AlertCommand, AlertCondition, AlertDestination, AlertRow, Core, Feature,
+    LaneLoad, Name, Resolution, SYSTEM_TENANT, ScheduleView, StatsScope, TenantId, Timestamp,
 };
 use tokio::time::{Instant, Sleep};
 
@@ -20,7 +20,7 @@ pub use self::trigger::AlertTrigger;
 use super::runner::LeaderTask;
 use crate::api::Api;
 use crate::errors::Error;
-use crate::services::alerts::notify::{ALERTS_QUEUE, EVENTS, Notice, Status, route};
+use crate::services::alerts::notify::{Notice, Status, route};
 
 /// The minimum pause between two evaluations of the alert rules.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -54,18 +54,20 @@ fn next_with_rules(core: &Core, tenant: TenantId) -> Option<TenantId> {
     later.next().map(|row| row.tenant)
 }
 
-/// Returns the queues and kinds of the jobs that alerts create in a tenant's `alerts` queue, directly or through event
-/// rules. Other queues are omitted, because the application may enqueue jobs of the same kind there.
-fn notification_routes(core: &Core, tenant: TenantId) -> BTreeSet<(Name, Name)> {
+/// Returns the queues and kinds that a tenant's rules must ignore entirely, because its own notifications cannot be
+/// distinguished from their other jobs. This applies to the system tenant, and to all tenants before the upgrade.
+fn ignored_routes(core: &Core, tenant: TenantId) -> BTreeSet<(Name, Name)> {
+    if core.has(Feature::NotificationStatistics) && core.tenant_id(SYSTEM_TENANT) != Some(tenant) {
+        return BTreeSet::new();
+    }
     let direct = core
         .alert_rules(tenant)
         .flat_map(|row| row.rule.notify.iter().map(route));
     let on_events = core
         .event_rules(tenant, Name::default())
-        .filter(|row| EVENTS.contains(&&*row.rule.event));
+        .filter(|row| ALERT_EVENTS.contains(&&*row.rule.event));
     direct
         .chain(on_events.map(|row| (row.rule.job.queue.clone(), row.rule.job.kind.clone())))
-        .filter(|(queue, _)| &**queue == ALERTS_QUEUE)
         .collect()
 }
 
@@ -98,7 +100,8 @@ impl Api {
                     .add(&own);
             }
         };
-        self.visit_lanes(None, deadline, add).await?;
+        self.visit_lane_pages(Core::lane_loads_for_alerts, deadline, add)
+            .await?;
         let mut next_changes = Vec::new();
         while let Some(tenant) = next {
             let own = waiting.remove(&tenant).unwrap_or_default();
@@ -116,10 +119,10 @@ impl Api {
         pending: &mut PendingAlerts,
     ) -> Result<Option<Timestamp>, Error> {
         let (deadline, now) = (Instant::now() + TIMEOUT, self.now());
-        let (rows, notifications) = self.raft().read(|core| {
+        let (rows, ignored) = self.raft().read(|core| {
             (
                 core.alert_rules(tenant).cloned().collect::<Vec<_>>(),
-                notification_routes(core, tenant),
+                ignored_routes(core, tenant),
             )
         });
         let earliest = |needs: fn(&AlertCondition) -> bool| {
@@ -132,7 +135,7 @@ impl Api {
         let mut seen = Observations {
             now,
             waiting,
-            notifications,
+            ignored,
             ..Observations::default()
         };
         if let Some(from) = earliest(|condition| {

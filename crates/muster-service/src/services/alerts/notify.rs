@@ -4,8 +4,8 @@
 //! block it, and its failures do not count in that tenant's statistics.
 
 use muster_core::{
-    AlertCondition, AlertDestination, AlertGrouping, AlertRule, JobId, JobSpec, LogIndex, Millis, Name, NewEvent,
-    Origin, SYSTEM_TENANT, Timestamp, instant_text,
+    ALERT_EVENTS, AlertCondition, AlertDestination, AlertGrouping, AlertRule, JobId, JobSpec, LogIndex, Millis, Name,
+    NewEvent, Origin, SYSTEM_TENANT, Timestamp, instant_text,
 };
 use muster_proto::v1;
 use serde::Deserialize;
@@ -21,8 +21,6 @@ pub const ALERTS_QUEUE: &str = "alerts";
 /// The worker label that the jobs for an alert webhook require, so that only that webhook's worker runs them. Its value
 /// is the webhook's name, which is also the kind of its jobs.
 pub const WEBHOOK_LABEL: &str = "muster.webhook";
-/// The names of the events that an alert publishes when it fires and when it resolves.
-pub(crate) const EVENTS: [&str; 2] = ["muster.alert.firing", "muster.alert.resolved"];
 
 /// An alert notification that has not been delivered after this many milliseconds expires.
 const DELIVERY_MAX: Millis = 24 * 3_600_000;
@@ -179,7 +177,7 @@ impl Notice<'_> {
 
     pub(crate) fn event(&self) -> Result<NewEvent, Violation> {
         let call = v1::JobSpec {
-            kind: EVENTS[usize::from(self.status == Status::Resolved)].to_owned(),
+            kind: ALERT_EVENTS[usize::from(self.status == Status::Resolved)].to_owned(),
             metadata: [
                 ("rule".to_owned(), self.rule.name.to_string()),
                 ("subject".to_owned(), self.subject.to_owned()),

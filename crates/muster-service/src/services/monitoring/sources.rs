@@ -41,6 +41,21 @@ impl Api {
         &self,
         tenant: Option<TenantId>,
         deadline: Instant,
+        visit: impl FnMut(LaneLoad) + Send,
+    ) -> Result<(), Error> {
+        self.visit_lane_pages(
+            move |core, from, budget| core.lane_loads(tenant, from, budget),
+            deadline,
+            visit,
+        )
+        .await
+    }
+
+    /// Like [`Self::visit_lanes`], but reads each page of lanes with `page`, which receives a position and a limit.
+    pub(crate) async fn visit_lane_pages(
+        &self,
+        page: impl Fn(&Core, u32, usize) -> (Vec<LaneLoad>, Option<u32>) + Send + Sync,
+        deadline: Instant,
         mut visit: impl FnMut(LaneLoad) + Send,
     ) -> Result<(), Error> {
         let mut position = Some(0);
@@ -48,7 +63,7 @@ impl Api {
             if Instant::now() >= deadline {
                 return Err(Error::DeadlinePassed("timed out counting live jobs"));
             }
-            let (loads, next) = self.raft().read(|core| core.lane_loads(tenant, from, LANES_PER_LOCK));
+            let (loads, next) = self.raft().read(|core| page(core, from, LANES_PER_LOCK));
             loads.into_iter().for_each(&mut visit);
             position = next;
             tokio::task::yield_now().await;
