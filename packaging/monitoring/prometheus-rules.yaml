@@ -33,7 +33,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Jobs of the kind {{ $labels.kind }} have failed permanently (tenant {{ $labels.tenant }}, queue {{ $labels.queue }})
-          description: Run `muster dead list` in that tenant. Fix the cause, then redrive the jobs.
+          description: Run `muster dead groups` in that tenant. Fix the cause, then redrive the jobs.
 
       - alert: MusterJobsExpiring
         expr: |
