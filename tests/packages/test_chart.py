@@ -12,7 +12,6 @@ import pytest
 from chart import CERT_MANAGER, CHART, EXISTING_SECRET, find, render, template
 from processes import run
 
-POLICY_API = "--api-versions=admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy"
 EVERY_OPTION = {
     "image": {"repository": "localhost/muster", "tag": "1.0", "pullSecrets": [{"name": "registry"}]},
     "tls": {"certManager": {"enabled": True, "issuerRef": {"name": "internal", "kind": "ClusterIssuer"}}},
@@ -109,11 +108,18 @@ def test_each_configuration_has_its_own_key() -> None:
 
 @pytest.mark.parametrize(("enabled", "count"), [(True, 2), (None, 0), (False, 0)])
 def test_admission_policy_is_rendered_only_if_it_is_enabled(enabled: bool | None, count: int) -> None:
-    objects = render({**EXISTING_SECRET, "admissionPolicy": enabled}, POLICY_API)
+    objects = render({**EXISTING_SECRET, "admissionPolicy": enabled})
     policies = [item for item in objects if item["kind"].startswith("ValidatingAdmissionPolicy")]
     assert len(policies) == count
     for item in policies:
         kubernetes_validate.validate(item, "1.37", strict=True)
+
+
+@pytest.mark.parametrize(("version", "accepted"), [("1.29.9", False), ("1.30.0-eks-036c24b", True)])
+def test_admission_policy_needs_kubernetes_1_30(version: str, accepted: bool) -> None:
+    result = template({**EXISTING_SECRET, "admissionPolicy": True}, "--kube-version", version)
+    assert (result.returncode == 0) == accepted, result.stderr
+    assert accepted or "admissionPolicy needs Kubernetes 1.30" in result.stderr
 
 
 def test_pod_labels_are_added() -> None:

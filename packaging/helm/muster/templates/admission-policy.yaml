@@ -10,7 +10,10 @@ cache of StatefulSets until it restarts (https://github.com/kubernetes/kubernete
 
 The policy is optional, because a user with permissions for one namespace cannot create cluster-scoped objects.
 */}}
-{{- if and .Values.admissionPolicy (.Capabilities.APIVersions.Has "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy") }}
+{{- if .Values.admissionPolicy }}
+{{- if semverCompare "<1.30.0-0" .Capabilities.KubeVersion.Version }}
+{{- fail (printf "admissionPolicy needs Kubernetes 1.30 or later, got %s. Upgrade Kubernetes, or set admissionPolicy=false" .Capabilities.KubeVersion.Version) }}
+{{- end }}
 {{- $name := printf "%s.%s" (include "muster.name" .) .Release.Namespace }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
