@@ -24,7 +24,8 @@ spec:
   # Do not add `rollingUpdate`: with it, Kubernetes recreates every deleted pod at the new revision during an update.
   updateStrategy:
     type: {{ $strategy }}
-  # Gives workers and clients time to reconnect before an update restarts the next pod.
+  # Gives workers and clients time to reconnect before an update restarts the next pod. With the Parallel policy,
+  # Kubernetes ignores this field before 1.34.
   minReadySeconds: 10
   selector:
     matchLabels:
