@@ -266,6 +266,7 @@ def test_restore_into_empty_volumes(jobs: Installation, muster: Path) -> None:
         jobs.execute(node, "backup", "restore", "--node", str(node), "--cluster-id", restored["cluster"], *point)
     jobs.apply(updateStrategy="OnDelete")
     jobs.recreate(1, 2, 3)
+    jobs.wait_for_status(readyReplicas=3)
     jobs.apply()
     jobs.wait_for_rollout()
     assert client.complete("kept", job) == 7
