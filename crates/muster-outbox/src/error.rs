@@ -3,7 +3,7 @@
 use std::error::Error as _;
 use std::time::Duration;
 
-use rustls::CertificateError;
+use rustls::{AlertDescription, CertificateError};
 use tokio_postgres::error::SqlState;
 
 /// An error of the PostgreSQL outbox relay or of an outbox command. Its text never contains a password.
@@ -87,6 +87,16 @@ fn remedy(error: &tokio_postgres::Error) -> Option<&'static str> {
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => "renew the server's certificate",
             _ => "set sslrootcert to a file that contains the server's certificate or that of its issuer",
         }),
+        Some(rustls::Error::AlertReceived(
+            AlertDescription::BadCertificate
+            | AlertDescription::CertificateExpired
+            | AlertDescription::CertificateRequired
+            | AlertDescription::CertificateRevoked
+            | AlertDescription::CertificateUnknown
+            | AlertDescription::DecryptError
+            | AlertDescription::UnknownCA
+            | AlertDescription::UnsupportedCertificate,
+        )) => Some("set sslcert and sslkey to a valid client certificate from a CA that the server trusts"),
         // tokio-postgres identifies these errors only by their text.
         _ => match cause.to_string().as_str() {
             "server does not support TLS" => Some("enable TLS on the server, or set sslmode=disable"),

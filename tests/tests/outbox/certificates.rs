@@ -216,6 +216,10 @@ async fn relay_exits_and_suggests_fix_for_wrong_tls_setting() {
         let url = server.url(host, &format!("sslmode=verify-ca&sslrootcert=~/{root}.crt"));
         outbox("relay", &url, &[]).await.assert_failure(&[remedy]);
     }
+    // The server's CA did not issue this client certificate.
+    let query = "sslrootcert=~/ca.crt&sslcert=~/self.crt&sslkey=~/self.key";
+    let url = server.url("other.test", query);
+    outbox("relay", &url, &[]).await.assert_failure(&["set sslcert"]);
 }
 
 #[tokio::test]
