@@ -65,6 +65,9 @@ async fn retained_rows_can_be_sent_again_until_they_expire() {
             .collect::<std::collections::BTreeSet<_>>()
     };
     let original = ids(&outbox).await;
+    // A row that was locked is retained after the rows that follow it.
+    let delay = "UPDATE muster_outbox_relayed SET relayed_at = now() WHERE seq = 1";
+    outbox.sql(delay).await;
 
     // The SQL statement in the manual recreates the jobs in a cluster that has lost them, and repeating it creates no
     // duplicates.
