@@ -251,7 +251,10 @@ impl Client {
 
     /// Returns an active or recently finished batch. Use [`JobSearch::batch`](crate::JobSearch) to find its jobs.
     pub async fn batch(&self, id: JobId) -> Result<BatchInfo> {
-        let message = v1::GetBatchRequest { id: id.to_string() };
+        let message = v1::GetBatchRequest {
+            id: id.to_string(),
+            check_retry: false,
+        };
         let response = self.query(rpc!(BatchServiceClient::get_batch), message).await?;
         Ok(response.batch.unwrap_or_default().into())
     }
@@ -297,6 +300,17 @@ impl Client {
         };
         let response = self.change(rpc!(BatchServiceClient::cancel_batch), message).await?;
         Ok(response.jobs)
+    }
+
+    /// Returns why [`Self::retry_batch`] would be rejected or would redrive no job, as a phrase for display. Returns
+    /// `None` if the batch can be retried, or if the server is older than 0.4.
+    pub async fn batch_retry_obstacle(&self, id: JobId) -> Result<Option<String>> {
+        let message = v1::GetBatchRequest {
+            id: id.to_string(),
+            check_retry: true,
+        };
+        let response = self.query(rpc!(BatchServiceClient::get_batch), message).await?;
+        Ok(Some(response.retry_obstacle).filter(|obstacle| !obstacle.is_empty()))
     }
 
     /// Starts a redrive of a batch's dead and expired jobs, and returns the number of such jobs.

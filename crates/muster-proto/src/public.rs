@@ -5820,11 +5820,15 @@ pub struct ExtendBatchResponse {
 pub struct GetBatchRequest {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub check_retry: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetBatchResponse {
     #[prost(message, optional, tag = "1")]
     pub batch: ::core::option::Option<Batch>,
+    #[prost(string, tag = "2")]
+    pub retry_obstacle: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListBatchesRequest {
@@ -9608,6 +9612,8 @@ pub struct GetWorkflowRequest {
 pub struct GetWorkflowResponse {
     #[prost(message, optional, tag = "1")]
     pub workflow: ::core::option::Option<Workflow>,
+    #[prost(string, tag = "2")]
+    pub retry_obstacle: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListWorkflowsRequest {

@@ -5,6 +5,7 @@
 mod alerts;
 mod jobs;
 mod replay;
+mod retry_offers;
 mod rollouts;
 mod scaling;
 mod statistics;

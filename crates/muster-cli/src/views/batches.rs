@@ -78,7 +78,9 @@ pub(crate) fn advice(batch: &BatchInfo) -> Option<String> {
     }
 }
 
-pub(crate) fn page(batch: &BatchInfo, now: SystemTime) -> String {
+/// Formats the details of a batch. If there is a `retry_obstacle`, it replaces the advice to retry the batch.
+pub(crate) fn page(batch: &BatchInfo, retry_obstacle: Option<&str>, now: SystemTime) -> String {
+    let no_retry = retry_obstacle.map(|obstacle| format!("the batch cannot be retried: {obstacle}"));
     let instant = |at: Option<SystemTime>| Some(format!("{} ({})", json::rfc3339(at?)?, human::relative(at, now)));
     let callback = |callback: &BatchCallback| match &callback.job {
         Some(job) => format!("{}, job {job}", callback.kind),
@@ -102,7 +104,7 @@ pub(crate) fn page(batch: &BatchInfo, now: SystemTime) -> String {
         ("on success", batch.on_success.as_ref().map(callback)),
         ("on complete", batch.on_complete.as_ref().map(callback)),
         ("on failure", batch.on_failure.as_ref().map(callback)),
-        ("next", advice(batch)),
+        ("next", no_retry.or_else(|| advice(batch))),
     ];
     let lines = lines
         .into_iter()

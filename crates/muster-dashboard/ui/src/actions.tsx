@@ -5,6 +5,7 @@ import type { ComponentChildren } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { newId, readFresh, UNKNOWN, write } from './api';
 import { capital, count, counted, number, priority } from './format';
+import { gather } from './gather';
 import { formatJson, jsonSource, textPayload, typedPayload } from './json';
 import { changed } from './live';
 import { Act, May } from './parts';
@@ -297,7 +298,7 @@ export const deleteJobs = (jobs: Job[], then?: string): void =>
 const displayedJobs = (group: DeadGroup): EndedJobs => ({ group: group.id, endedBefore: new Date(Date.parse(group.lastAt ?? '') + 1).toISOString() });
 
 /** Revives the jobs of a group, many of them as fast as wanted. */
-export const redriveGroup = (group: DeadGroup): Promise<boolean> | void =>
+const startGroupRedrive = (group: DeadGroup): Promise<boolean> | void =>
   number(group.jobs) === 1 && group.lastJobId
     ? redrive([{ id: group.lastJobId }])
     : ask({
@@ -317,6 +318,30 @@ export const redriveGroup = (group: DeadGroup): Promise<boolean> | void =>
             return 'Redrive started.';
           }),
       });
+
+/** Returns the workflow of a group's newest job, if the group has at most 1,000 jobs and all of them are workflow steps. */
+const workflowOfSteps = async (group: DeadGroup): Promise<string | undefined> => {
+  const filter = { ...displayedJobs(group), notRedriven: true };
+  const workflow = (await gather(filter, 1)).jobs[0]?.workflow;
+  if (!workflow || number(group.jobs) > 1000) return undefined;
+  const { jobs } = await gather(filter, 1000);
+  return jobs.length >= number(group.jobs) && jobs.every((job) => job.workflow) ? workflow : undefined;
+};
+
+/** Redrives a group, or links to a workflow if the redrive would skip every job. A failed check does not prevent the redrive. */
+export const redriveGroup = async (group: DeadGroup): Promise<boolean | void> => {
+  const workflow = await workflowOfSteps(group).catch(() => undefined);
+  if (!workflow) return startGroupRedrive(group);
+  ask({
+    title: 'Nothing to redrive',
+    text: 'This group contains only workflow steps, which run again when their workflow is retried. You can open the workflow of the newest step.',
+    button: 'View workflow',
+    run: async () => {
+      go(address('workflow', { id: workflow }));
+      return true;
+    },
+  });
+};
 
 const countPurgeable = async (jobs: EndedJobs): Promise<number> => {
   let found = 0;

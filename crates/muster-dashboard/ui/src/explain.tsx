@@ -92,7 +92,7 @@ const sentence = (reason: WaitReason, told: Explanation): Sentence => {
           title: <>A dead job is blocking the ordering key {orderingKey}</>,
           more: (
             <>
-              Redrive <JobLink id={heldBy} />, or release the key on the{' '}
+              Redrive <JobLink id={heldBy} /> (for a workflow step, retry its workflow), or release the key on the{' '}
               <To page="queue" query={{ name: job.queue }}>
                 queue page
               </To>

@@ -790,10 +790,12 @@ export type ExtendBatchResponse = {
 
 export type GetBatchRequest = {
   id?: string;
+  checkRetry?: boolean;
 };
 
 export type GetBatchResponse = {
-  batch?: Batch;
+  batch: Batch;
+  retryObstacle?: string;
 };
 
 export type ListBatchesRequest = {
@@ -2665,7 +2667,8 @@ export type GetWorkflowRequest = {
 };
 
 export type GetWorkflowResponse = {
-  workflow?: Workflow;
+  workflow: Workflow;
+  retryObstacle?: string;
 };
 
 export type ListWorkflowsRequest = {

@@ -207,12 +207,51 @@ scenario('control and bidirectional characters are shown as escapes', async (pag
   }
 });
 
-scenario('redriving a dead workflow step reports why it was rejected', async (page) => {
-  await call('WorkflowService/RunWorkflow', { jobs: [{ name: 'load', job: { kind: 'step', maxAttempts: 1 } }] });
+const runWorkflow = async (jobs: object[]): Promise<string> => (await call<{ id: string }>('WorkflowService/RunWorkflow', { jobs })).id;
+const deleteJobsOfKind = async (kind: string): Promise<unknown> => call('JobService/DeleteJobs', { ids: (await listJobs({ kind })).map((job) => job.id) });
+
+scenario('a group of dead workflow steps leads to the workflow instead of a redrive', async (page) => {
+  const id = await runWorkflow(['load', 'store'].map((name) => ({ name, job: { kind: 'step', maxAttempts: 1 } })));
+  await failJob('step');
   await failJob('step');
   await visit(page, `${cluster.url}/dead`);
   await clickInRow(page, 'step', 'Redrive');
-  assert.match(await notice(page), /workflow/);
+  await click(page, 'View workflow');
+  await page.locator('h1').getByText(id).waitFor();
+  await page.getByRole('button', { name: 'Retry failed steps' }).waitFor();
+});
+
+scenario('a workflow with a deleted step explains why it cannot be retried', async (page) => {
+  const id = await runWorkflow([{ name: 'load', job: { kind: 'erased', maxAttempts: 1 } }]);
+  await failJob('erased');
+  await visit(page, `${cluster.url}/workflow?id=${id}`);
+  const retry = page.getByRole('button', { name: 'Retry failed steps' });
+  await retry.waitFor();
+  await deleteJobsOfKind('erased');
+  await page.getByText(/^This workflow cannot be retried: .* no longer retained/).waitFor();
+  assert.equal(await retry.count(), 0);
+});
+
+scenario('a workflow that is stalled by a strict ordering key can be retried', async (page) => {
+  const job = { kind: 'stalled', maxAttempts: 1, orderingKey: 'stalled', orderingPolicy: 'ORDERING_POLICY_STRICT' };
+  const id = await runWorkflow([{ name: 'first', job }, { name: 'second', job }]);
+  await failJob('stalled');
+  await visit(page, `${cluster.url}/workflow?id=${id}`);
+  await click(page, 'Retry failed steps');
+  await click(page, 'Retry workflow');
+  assert.match(await notice(page), /^Retrying 2 steps/);
+});
+
+scenario('a batch whose failed jobs were deleted explains why it cannot be retried', async (page) => {
+  const { id } = await call<{ id: string }>('BatchService/OpenBatch', {});
+  await enqueue({ kind: 'discarded', maxAttempts: 1, batch: id });
+  await failJob('discarded');
+  await visit(page, `${cluster.url}/batch?id=${id}`);
+  const retry = page.getByRole('button', { name: 'Retry failed jobs' });
+  await retry.waitFor();
+  await deleteJobsOfKind('discarded');
+  await page.getByText(/^This batch cannot be retried: .* no longer retained/).waitFor();
+  assert.equal(await retry.count(), 0);
 });
 
 scenario('the overview does not hide the backlog of other tenants', async (page) => {

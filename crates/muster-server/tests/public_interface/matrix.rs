@@ -291,7 +291,11 @@ async fn populate_sources(cluster: &Cluster, admin: &str, id: &str) {
 /// changed.
 async fn state(cluster: &Cluster, admin: &str, id: &str) -> Vec<Vec<u8>> {
     // Get one batch rather than listing them, because roles that apply to all tenants open further batches.
-    let batch = v1::GetBatchRequest { id: id.to_owned() }.encode_to_vec();
+    let batch = v1::GetBatchRequest {
+        id: id.to_owned(),
+        check_retry: false,
+    }
+    .encode_to_vec();
     let batch = call(
         &cluster.channels[0],
         "/muster.v1.BatchService/GetBatch",

@@ -139,13 +139,21 @@ impl Api {
         request: v1::GetBatchRequest,
     ) -> Result<v1::GetBatchResponse, Error> {
         let row = self.batch(&caller, validate::job_id("id", &request.id)?).await?;
+        let obstacle = if request.check_retry {
+            self.batch_retry_obstacle(&row, caller.deadline).await?
+        } else {
+            None
+        };
         let now = self.raft().clock();
         // Read the batch again under the same lock as its retries, because a retry could start and finish between two
         // reads.
         let batch = self
             .raft()
             .read(|core| batch_to_proto(core, core.batch(row.tenant, row.id).unwrap_or(&row), now));
-        Ok(v1::GetBatchResponse { batch: Some(batch) })
+        Ok(v1::GetBatchResponse {
+            batch: Some(batch),
+            retry_obstacle: obstacle.unwrap_or_default().to_owned(),
+        })
     }
 
     async fn batch(&self, caller: &Caller, id: JobId) -> Result<BatchRow, Error> {
@@ -208,14 +216,7 @@ impl Api {
         request: v1::RetryBatchRequest,
     ) -> Result<v1::RetryBatchResponse, Error> {
         let row = self.batch(&caller, validate::job_id("id", &request.id)?).await?;
-        let is_cancelled = |id: &&JobId| {
-            self.raft()
-                .read(|core| core.batch(row.tenant, **id).is_some_and(|row| row.cancelled))
-        };
-        if let Some(id) = std::iter::once(&row.id).chain(&row.within).find(is_cancelled) {
-            return Err(Refusal::BatchCancelled(*id).into());
-        }
-        let jobs = self.count_retryable(&row, caller.deadline).await?;
+        let jobs = self.count_retryable(&row, u64::MAX, caller.deadline).await?;
         if jobs == 0 {
             return Ok(v1::RetryBatchResponse::default());
         }
@@ -232,10 +233,37 @@ impl Api {
         Ok(v1::RetryBatchResponse { jobs, redrive })
     }
 
-    /// Returns the number of the batch's failed jobs that are still in the history. If a limited number of reads cannot
-    /// examine them all, returns the batch's own count, which is an upper bound.
-    async fn count_retryable(&self, row: &BatchRow, deadline: Instant) -> Result<u64, Error> {
-        let (tenant, failed) = (row.tenant, row.counts.failed());
+    /// Returns why a retry of the batch would be rejected or would redrive no job.
+    async fn batch_retry_obstacle(&self, row: &BatchRow, deadline: Instant) -> Result<Option<&'static str>, Error> {
+        Ok(Some(match self.count_retryable(row, 1, deadline).await {
+            Ok(0) if row.counts.failed() == 0 => "none of its jobs is dead or expired",
+            Ok(0) => "its failed jobs are no longer retained, were already redriven, or belong to a cancelled batch",
+            Ok(_) => return Ok(None),
+            Err(Error::Refused(Refusal::BatchCancelled(id))) if id == row.id => "it was cancelled",
+            Err(Error::Refused(Refusal::BatchCancelled(_))) => "an enclosing batch was cancelled",
+            Err(error) => return Err(error),
+        }))
+    }
+
+    /// Counts up to `limit` jobs that a retry of the batch would redrive: failed jobs that are still in the history and
+    /// not in a cancelled nested batch. If a limited number of reads cannot examine them all, returns an upper bound.
+    /// Fails if the batch or an enclosing batch is cancelled.
+    async fn count_retryable(&self, row: &BatchRow, limit: u64, deadline: Instant) -> Result<u64, Error> {
+        let (tenant, failed) = (row.tenant, row.counts.failed().min(limit));
+        let is_cancelled = |id: JobId| {
+            self.raft()
+                .read(|core| core.batch(tenant, id).is_some_and(|batch| batch.cancelled))
+        };
+        if let Some(id) = std::iter::once(&row.id)
+            .chain(&row.within)
+            .find(|id| is_cancelled(**id))
+        {
+            return Err(Refusal::BatchCancelled(*id).into());
+        }
+        let is_skipped = |spec: &JobSpec| {
+            spec.batch()
+                .is_some_and(|membership| membership.batches().any(is_cancelled))
+        };
         let (mut found, mut cursor) = (0, None);
         for _ in 0..COUNT_PAGES_MAX {
             if found >= failed {
@@ -250,7 +278,7 @@ impl Api {
             let read =
                 move |store: &StateStore| store.history_list(tenant, &filter, cursor, COUNT_PAGE, HISTORY_BUDGET);
             let (jobs, next) = self.read_history(deadline, read).await?;
-            found += jobs.len() as u64;
+            found += jobs.iter().filter(|job| !is_skipped(&job.spec)).count() as u64;
             if next.is_none() {
                 return Ok(found.min(failed));
             }

@@ -5,7 +5,7 @@ pub(crate) mod add;
 use std::time::{Duration, Instant, SystemTime};
 
 use clap::{Args, Subcommand};
-use muster_client::{Batch, BatchState, Enqueue, JobId, JobSearch, JobState, NewJob};
+use muster_client::{Batch, BatchInfo, BatchState, Enqueue, JobId, JobSearch, JobState, NewJob};
 use serde_json::json;
 
 use crate::commands::batches::add::AddArgs;
@@ -132,7 +132,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Get { id } => {
             let found = client.batch(id).await;
             let found = found.map_err(|error| Failure::new(format!("get batch {id}"), error))?;
-            run.output.text(json!(found), &batches::page(&found, now));
+            show(run, id, &found).await;
         }
         Verb::Jobs {
             id,
@@ -215,6 +215,17 @@ pub(super) async fn seal(run: &Run, id: JobId) -> Result<(), Failure> {
     })
 }
 
+async fn show(run: &Run, id: JobId, batch: &BatchInfo) {
+    let obstacle = if batch.state == BatchState::Failed {
+        // The obstacle only refines the advice, so a failure to read it must not change the exit status.
+        run.client.batch_retry_obstacle(id).await.unwrap_or_default()
+    } else {
+        None
+    };
+    let page = batches::page(batch, obstacle.as_deref(), SystemTime::now());
+    run.output.text(json!(batch), &page);
+}
+
 async fn wait(run: &Run, id: JobId) -> Result<(), Failure> {
     let (action, started, mut last_reported) = (format!("wait for batch {id}"), Instant::now(), String::new());
     let left = || {
@@ -238,7 +249,7 @@ async fn wait(run: &Run, id: JobId) -> Result<(), Failure> {
             last_reported = text;
         }
     };
-    run.output.text(json!(batch), &batches::page(&batch, SystemTime::now()));
+    show(run, id, &batch).await;
     match batch.state {
         BatchState::Succeeded => Ok(()),
         _ if batch.ended_at.is_none() => {

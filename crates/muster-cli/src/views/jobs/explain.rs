@@ -220,8 +220,8 @@ fn ordering(wait: &OrderingWait, job: &JobInfo) -> String {
     let key = &wait.ordering_key;
     if let Some(dead) = &wait.held_by {
         return format!(
-            "dead job {dead}, which blocks ordering key {key}; to continue: muster job redrive {dead}, or muster \
-             queue release {} {key}",
+            "dead job {dead}, which blocks ordering key {key}; to continue: muster job redrive {dead} (for a workflow \
+             step, retry its workflow), or muster queue release {} {key}",
             job.queue
         );
     }

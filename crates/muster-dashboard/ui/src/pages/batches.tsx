@@ -6,7 +6,7 @@ import { ago, between, count, counted, number, percent, plain } from '../format'
 import { useLive } from '../live';
 import { Card, Choice, Empty, Facts, Pages, Shown, State, Table, Tally, Title, To } from '../parts';
 import { param } from '../route';
-import type { Batch, Callback, CancelBatchResponse, RetryBatchResponse } from '../types';
+import type { Batch, Callback, CancelBatchResponse, GetBatchResponse, RetryBatchResponse } from '../types';
 import { JobList } from './jobs';
 
 interface Listed {
@@ -86,11 +86,11 @@ const retry = (batch: Batch) =>
       }),
   });
 
-const Buttons = ({ of }: { of: Batch }) => (
+const Buttons = ({ of, canRetry }: { of: Batch; canRetry: boolean }) => (
   <>
     {plain(of.state) === 'open' && may('ENQUEUE') && <button type="button" onClick={() => seal(of)}>Seal</button>}
     {['open', 'running'].includes(plain(of.state)) && may('CANCEL') && <button type="button" onClick={() => cancel(of)}>Cancel</button>}
-    {failed(of) > 0 && !plain(of.state).startsWith('cancel') && may('OPERATE') && <button type="button" class="first" onClick={() => retry(of)}>Retry failed jobs</button>}
+    {canRetry && may('OPERATE') && <button type="button" class="first" onClick={() => retry(of)}>Retry failed jobs</button>}
   </>
 );
 
@@ -98,9 +98,10 @@ const callback = (one?: Callback) => (!one ? 'none' : one.jobId ? <><To page="jo
 
 export const BatchPage = () => {
   const id = param('id');
-  const live = useLive(`batch ${id}`, () => readFresh<{ batch: Batch }>('BatchService/GetBatch', { id }));
+  const live = useLive(`batch ${id}`, () => readFresh<GetBatchResponse>('BatchService/GetBatch', { id, checkRetry: true }));
   const inner = useBatches(id).value;
   const now = live.value?.batch;
+  const obstacle = live.value?.retryObstacle;
   const states = param('state') ? [`JOB_STATE_${param('state').toUpperCase()}`] : [];
   return (
     <>
@@ -108,7 +109,8 @@ export const BatchPage = () => {
         <To page="batches">Batches</To>
         {now?.parent && <> / <To page="batch" query={{ id: now.parent }}>Parent batch</To></>}
       </div>
-      <Title side={now && <Buttons of={now} />}>{now?.name || 'Batch'} {now && <State of={now.state} />} <span class="id">{id}</span></Title>
+      <Title side={now && <Buttons of={now} canRetry={!obstacle} />}>{now?.name || 'Batch'} {now && <State of={now.state} />} <span class="id">{id}</span></Title>
+      {obstacle && now && failed(now) > 0 && <p class="aside">This batch cannot be retried: {obstacle}.</p>}
       <Shown live={live}>
         {({ batch }) => (
           <>

@@ -134,7 +134,7 @@ const end = (job: Job): Event => {
         {CANCELS[job.cancelOutcome ?? '']}
         {job.onCancel && job.state === 'JOB_STATE_CANCELLED' && <> The cancellation enqueued <JobLink id={job.onCancel} />.</>}
         {job.redrivenAs && <> Redriven as <JobLink id={job.redrivenAs} />.</>}
-        {job.state === 'JOB_STATE_DEAD' && !job.redrivenAs && `To run the job again, ${job.workflow ? 'retry its workflow' : 'redrive it'}.`}
+        {job.state === 'JOB_STATE_DEAD' && !job.redrivenAs && (job.workflow ? 'A workflow step cannot be redriven. The workflow’s page shows whether it can be retried.' : 'To run the job again, redrive it.')}
       </>
     ),
   };

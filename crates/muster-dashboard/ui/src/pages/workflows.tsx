@@ -7,7 +7,7 @@ import { Graph } from '../graph';
 import { useLive } from '../live';
 import { Card, Empty, Long, Pages, Shown, State, Table, Tally, Title, To } from '../parts';
 import { param } from '../route';
-import type { CancelWorkflowResponse, RetryWorkflowResponse, Workflow, WorkflowMember } from '../types';
+import type { CancelWorkflowResponse, GetWorkflowResponse, RetryWorkflowResponse, Workflow, WorkflowMember } from '../types';
 
 const ends = ({ succeeded, dead, expired, cancelled, skipped }: Workflow) => ({ succeeded, dead, expired, cancelled, skipped });
 
@@ -57,14 +57,16 @@ const cancel = ({ id }: Workflow) =>
       }),
   });
 
-const retry = ({ id, dead = 0, expired = 0, cancelled = 0 }: Workflow) =>
+const unsuccessful = ({ dead = 0, expired = 0, cancelled = 0 }: Workflow): number => dead + expired + cancelled;
+
+const retry = (workflow: Workflow) =>
   ask({
     title: 'Retry the workflow?',
-    text: `${counted(dead + expired + cancelled, 'unsuccessful step')} and all dependent steps will run again. The other steps keep their results.`,
+    text: `${counted(unsuccessful(workflow), 'unsuccessful step')} and all dependent steps will run again. The other steps keep their results.`,
     button: 'Retry workflow',
     run: () =>
       act(async () => {
-        const { jobs } = await write<RetryWorkflowResponse>('WorkflowService/RetryWorkflow', { id });
+        const { jobs } = await write<RetryWorkflowResponse>('WorkflowService/RetryWorkflow', { id: workflow.id });
         return `Retrying ${counted(jobs, 'step')}.`;
       }),
   });
@@ -104,23 +106,27 @@ const Members = ({ of }: { of: Workflow }) => {
 
 export const WorkflowPage = () => {
   const id = param('id');
-  const live = useLive(`workflow ${id}`, () => readFresh<{ workflow: Workflow }>('WorkflowService/GetWorkflow', { id }));
+  const live = useLive(`workflow ${id}`, () => readFresh<GetWorkflowResponse>('WorkflowService/GetWorkflow', { id }));
   const now = live.value?.workflow;
+  const obstacle = live.value?.retryObstacle;
   const dead = now?.members?.find((member) => member.state === 'JOB_STATE_DEAD');
   return (
     <>
       <div class="crumbs"><To page="workflows">Workflows</To></div>
       <Title
         side={
-          now &&
-          (now.endedAt
-            ? plain(now.state) !== 'succeeded' && may('OPERATE') && <button type="button" class="first" onClick={() => retry(now)}>Retry failed steps</button>
-            : may('CANCEL') && <button type="button" onClick={() => cancel(now)}>Cancel</button>)
+          now && (
+            <>
+              {!now.endedAt && may('CANCEL') && <button type="button" onClick={() => cancel(now)}>Cancel</button>}
+              {!obstacle && may('OPERATE') && <button type="button" class="first" onClick={() => retry(now)}>Retry failed steps</button>}
+            </>
+          )
         }
       >
         {now?.name || 'Workflow'} {now && <State of={now.state} />} <span class="id">{id}</span>
       </Title>
       {dead && <p class="aside bad">Step <To page="job" query={{ id: dead.jobId }}>{dead.name}</To> failed: <code class="text">{failure(dead.error)}</code></p>}
+      {obstacle && now && unsuccessful(now) > 0 && <p class="aside">This workflow cannot be retried: {obstacle}.</p>}
       <Shown live={live}>
         {({ workflow }) => (
           <>

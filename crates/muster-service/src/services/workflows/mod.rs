@@ -2,6 +2,7 @@
 
 mod graph;
 mod retry;
+mod retry_plan;
 
 use std::sync::Arc;
 
@@ -155,7 +156,11 @@ impl Api {
             let member = job.as_deref().map_or_else(forgotten, |job| member(job, &members));
             shown.members.push(member);
         }
-        Ok(v1::GetWorkflowResponse { workflow: Some(shown) })
+        let obstacle = self.plan_retry(&row, &members).err();
+        Ok(v1::GetWorkflowResponse {
+            workflow: Some(shown),
+            retry_obstacle: obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),
+        })
     }
 
     fn workflow(&self, tenant: TenantId, id: JobId) -> Result<WorkflowRow, Error> {

@@ -5,13 +5,14 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use muster_core::{
-    Command, Core, EndCounts, Feature, JobId, JobRow, JobSpec, JobState, LogIndex, Millis, Name, Need, NewEvent,
-    ParentEnd, ParentRow, Refusal, Reply, WorkflowCommand, WorkflowRetry, WorkflowRow,
+    Command, Core, EndCounts, Feature, JobId, JobRow, JobSpec, JobState, LogIndex, Millis, Name, NewEvent, ParentEnd,
+    ParentRow, Reply, WorkflowCommand, WorkflowRetry,
 };
 use muster_proto::v1;
 use tokio::time::Instant;
 
 use super::first_rejection;
+use super::retry_plan::{Plan, RETRIES_MAX};
 use crate::admission::pending::count_accepted;
 use crate::admission::search::unless_stale;
 use crate::api::{Api, unexpected};
@@ -21,8 +22,6 @@ use crate::errors::{Error, Violation};
 use crate::ids::IdGenerator;
 use crate::validate;
 
-/// The maximum number of retries of one workflow.
-const RETRIES_MAX: u32 = 100;
 /// The maximum total size, in bytes, of the parent results that a workflow retry writes to the Raft log again. Further
 /// results stay in the history.
 const RESULTS_MAX: usize = 8 << 20;
@@ -76,32 +75,8 @@ impl Api {
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
         let (row, level) = (self.workflow(owner.id, id)?, self.raft().read(Core::level));
         let members = self.members(&row, caller.deadline).await?;
-        if row.ended_at == 0 && (!Feature::WorkflowReruns.is_active_at(level) || !self.is_stalled(&row, &members)) {
-            return Err(Refusal::WorkflowGoesOn(id).into());
-        }
-        if row.retries >= RETRIES_MAX {
-            let (given, allowed) = (
-                format!("a workflow that has already been retried {RETRIES_MAX} times"),
-                "a workflow below the retry limit",
-            );
-            return Err(Violation::new(Reason::OutOfRange, "id", given, allowed).into());
-        }
-        let nothing_failed = || {
-            let (given, allowed) = ("a workflow with no failed jobs", "a workflow with jobs to retry");
-            Error::from(Violation::new(Reason::OutOfRange, "id", given, allowed))
-        };
-        if row.ended.dead + row.ended.expired + row.ended.cancelled == 0 {
-            return Err(nothing_failed());
-        }
-        let missing = members.iter().zip(0..).find(|(job, _)| job.is_none());
-        if let Some((_, position)) = missing {
-            return Err(Error::JobNotFound(row.step(position)));
-        }
-        let members: Vec<Arc<JobRow>> = members.into_iter().flatten().collect();
-        let again = runs_again(&members);
-        if !again.contains(&true) {
-            return Err(nothing_failed());
-        }
+        let plan = self.plan_retry(&row, &members);
+        let Plan { members, again } = plan.map_err(|obstacle| obstacle.into_error(id))?;
         let mut retry = WorkflowRetry {
             tenant: caller.tenant.clone(),
             id,
@@ -131,19 +106,6 @@ impl Api {
             Reply::EnqueuedMany(items) => Err(first_rejection(items).1),
             other => Err(unexpected(&other)),
         }
-    }
-
-    /// Returns whether a dead step of an unfinished workflow holds a strict ordering key while none of the live steps
-    /// has started. Steps behind that key run only after a retry, so the retry cannot wait for the workflow to finish.
-    fn is_stalled(&self, row: &WorkflowRow, members: &[Option<Arc<JobRow>>]) -> bool {
-        let holders: HashSet<JobId> = self
-            .raft()
-            .read(|core| core.order_holders(row.tenant))
-            .into_iter()
-            .collect();
-        let steps = || members.iter().flatten();
-        steps().any(|job| holders.contains(&job.spec.id))
-            && steps().all(|job| job.state.is_terminal() || job.started_at == 0)
     }
 
     /// Makes a workflow retry small enough for one command. The events that its steps received are proposed separately
@@ -210,25 +172,6 @@ fn take_event(workflow: JobId, spec: &mut JobSpec) -> Option<NewEvent> {
     };
     let key = Name::from(format!("{workflow}/{:016x}", content.fingerprint()));
     Some(NewEvent::new(event.id.clone(), key, STAGED_FOR, call))
-}
-
-/// Returns for each job of a workflow whether a retry runs it again, either because it did not succeed or because a
-/// parent runs again. A job whose dependency can no longer be met stays skipped.
-fn runs_again(members: &[Arc<JobRow>]) -> Vec<bool> {
-    let mut again: Vec<bool> = Vec::with_capacity(members.len());
-    for job in members {
-        let parents = job.spec.member().map_or(&[][..], |member| &member.parents);
-        let (mut follows, mut ruled_out) = (false, false);
-        for parent in parents {
-            let position = parent.position as usize;
-            follows |= again[position];
-            ruled_out |= !again[position] && !parent.need.is_met_by(members[position].state);
-        }
-        // Failed steps always run again, so if no parent runs again, none has failed and `any_failed` is not met.
-        ruled_out |= !follows && parents.first().is_some_and(|parent| parent.need == Need::AnyFailed);
-        again.push(!ruled_out && (follows || job.state != JobState::Succeeded));
-    }
-    again
 }
 
 /// Builds the command that retries a workflow, from the jobs that run again and the parent results that they need. The

@@ -28,7 +28,7 @@ from muster._proto import jobs_pb2 as muster_dot_v1_dot_jobs__pb2
 from muster._proto import rights_pb2 as muster_dot_v1_dot_rights__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17muster/v1/batches.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14muster/v1/jobs.proto\x1a\x16muster/v1/rights.proto\"\xb5\x01\n\x10OpenBatchRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06parent\x18\x03 \x01(\t\x12&\n\non_success\x18\x04 \x01(\x0b\x32\x12.muster.v1.JobSpec\x12\'\n\x0bon_complete\x18\x05 \x01(\x0b\x32\x12.muster.v1.JobSpec\x12&\n\non_failure\x18\x06 \x01(\x0b\x32\x12.muster.v1.JobSpec\"\x1f\n\x11OpenBatchResponse\x12\n\n\x02id\x18\x01 \x01(\t\"\x1e\n\x10SealBatchRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\x13\n\x11SealBatchResponse\"U\n\x12\x45xtendBatchRequest\x12\x0e\n\x06job_id\x18\x01 \x01(\t\x12\r\n\x05\x66\x65nce\x18\x02 \x01(\x04\x12 \n\x04jobs\x18\x03 \x03(\x0b\x32\x12.muster.v1.JobSpec\"8\n\x13\x45xtendBatchResponse\x12!\n\x04jobs\x18\x01 \x03(\x0b\x32\x13.muster.v1.Enqueued\"\x1d\n\x0fGetBatchRequest\x12\n\n\x02id\x18\x01 \x01(\t\"3\n\x10GetBatchResponse\x12\x1f\n\x05\x62\x61tch\x18\x01 \x01(\x0b\x32\x10.muster.v1.Batch\"F\n\x12ListBatchesRequest\x12\x11\n\tpage_size\x18\x01 \x01(\r\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\x12\x0e\n\x06parent\x18\x03 \x01(\t\"F\n\x13ListBatchesResponse\x12!\n\x07\x62\x61tches\x18\x01 \x03(\x0b\x32\x10.muster.v1.Batch\x12\x0c\n\x04more\x18\x02 \x01(\x08\"J\n\x12\x43\x61ncelBatchRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12(\n\x05grace\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\"#\n\x13\x43\x61ncelBatchResponse\x12\x0c\n\x04jobs\x18\x01 \x01(\x04\"\x1f\n\x11RetryBatchRequest\x12\n\n\x02id\x18\x01 \x01(\t\"3\n\x12RetryBatchResponse\x12\x0c\n\x04jobs\x18\x01 \x01(\x04\x12\x0f\n\x07redrive\x18\x02 \x01(\t\"\x80\x04\n\x05\x42\x61tch\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x05state\x18\x03 \x01(\x0e\x32\x15.muster.v1.BatchState\x12\x0e\n\x06parent\x18\x04 \x01(\t\x12.\n\ncreated_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\x08\x65nded_at\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x30\n\x0c\x65xpected_end\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04jobs\x18\x08 \x01(\x04\x12\x0f\n\x07pending\x18\t \x01(\x04\x12\x11\n\tsucceeded\x18\n \x01(\x04\x12\x0c\n\x04\x64\x65\x61\x64\x18\x0b \x01(\x04\x12\x11\n\tcancelled\x18\x0c \x01(\x04\x12\x0f\n\x07\x65xpired\x18\r \x01(\x04\x12\x0f\n\x07retried\x18\x0e \x01(\x04\x12\x17\n\x0fpending_batches\x18\x0f \x01(\r\x12,\n\non_success\x18\x10 \x01(\x0b\x32\x18.muster.v1.BatchCallback\x12-\n\x0bon_complete\x18\x11 \x01(\x0b\x32\x18.muster.v1.BatchCallback\x12,\n\non_failure\x18\x12 \x01(\x0b\x32\x18.muster.v1.BatchCallback\"-\n\rBatchCallback\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0e\n\x06job_id\x18\x02 \x01(\t*\xc2\x01\n\nBatchState\x12\x1b\n\x17\x42\x41TCH_STATE_UNSPECIFIED\x10\x00\x12\x14\n\x10\x42\x41TCH_STATE_OPEN\x10\x01\x12\x17\n\x13\x42\x41TCH_STATE_RUNNING\x10\x02\x12\x19\n\x15\x42\x41TCH_STATE_SUCCEEDED\x10\x03\x12\x16\n\x12\x42\x41TCH_STATE_FAILED\x10\x04\x12\x19\n\x15\x42\x41TCH_STATE_CANCELLED\x10\x05\x12\x1a\n\x16\x42\x41TCH_STATE_CANCELLING\x10\x06\x32\xc2\x04\n\x0c\x42\x61tchService\x12L\n\tOpenBatch\x12\x1b.muster.v1.OpenBatchRequest\x1a\x1c.muster.v1.OpenBatchResponse\"\x04\xe8\x81&\x03\x12L\n\tSealBatch\x12\x1b.muster.v1.SealBatchRequest\x1a\x1c.muster.v1.SealBatchResponse\"\x04\xe8\x81&\x03\x12R\n\x0b\x45xtendBatch\x12\x1d.muster.v1.ExtendBatchRequest\x1a\x1e.muster.v1.ExtendBatchResponse\"\x04\xe8\x81&\x05\x12I\n\x08GetBatch\x12\x1a.muster.v1.GetBatchRequest\x1a\x1b.muster.v1.GetBatchResponse\"\x04\xe8\x81&\x02\x12R\n\x0bListBatches\x12\x1d.muster.v1.ListBatchesRequest\x1a\x1e.muster.v1.ListBatchesResponse\"\x04\xe8\x81&\x02\x12R\n\x0b\x43\x61ncelBatch\x12\x1d.muster.v1.CancelBatchRequest\x1a\x1e.muster.v1.CancelBatchResponse\"\x04\xe8\x81&\x04\x12O\n\nRetryBatch\x12\x1c.muster.v1.RetryBatchRequest\x1a\x1d.muster.v1.RetryBatchResponse\"\x04\xe8\x81&\x06\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17muster/v1/batches.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14muster/v1/jobs.proto\x1a\x16muster/v1/rights.proto\"\xb5\x01\n\x10OpenBatchRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06parent\x18\x03 \x01(\t\x12&\n\non_success\x18\x04 \x01(\x0b\x32\x12.muster.v1.JobSpec\x12\'\n\x0bon_complete\x18\x05 \x01(\x0b\x32\x12.muster.v1.JobSpec\x12&\n\non_failure\x18\x06 \x01(\x0b\x32\x12.muster.v1.JobSpec\"\x1f\n\x11OpenBatchResponse\x12\n\n\x02id\x18\x01 \x01(\t\"\x1e\n\x10SealBatchRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\x13\n\x11SealBatchResponse\"U\n\x12\x45xtendBatchRequest\x12\x0e\n\x06job_id\x18\x01 \x01(\t\x12\r\n\x05\x66\x65nce\x18\x02 \x01(\x04\x12 \n\x04jobs\x18\x03 \x03(\x0b\x32\x12.muster.v1.JobSpec\"8\n\x13\x45xtendBatchResponse\x12!\n\x04jobs\x18\x01 \x03(\x0b\x32\x13.muster.v1.Enqueued\"2\n\x0fGetBatchRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x13\n\x0b\x63heck_retry\x18\x02 \x01(\x08\"K\n\x10GetBatchResponse\x12\x1f\n\x05\x62\x61tch\x18\x01 \x01(\x0b\x32\x10.muster.v1.Batch\x12\x16\n\x0eretry_obstacle\x18\x02 \x01(\t\"F\n\x12ListBatchesRequest\x12\x11\n\tpage_size\x18\x01 \x01(\r\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\x12\x0e\n\x06parent\x18\x03 \x01(\t\"F\n\x13ListBatchesResponse\x12!\n\x07\x62\x61tches\x18\x01 \x03(\x0b\x32\x10.muster.v1.Batch\x12\x0c\n\x04more\x18\x02 \x01(\x08\"J\n\x12\x43\x61ncelBatchRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12(\n\x05grace\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\"#\n\x13\x43\x61ncelBatchResponse\x12\x0c\n\x04jobs\x18\x01 \x01(\x04\"\x1f\n\x11RetryBatchRequest\x12\n\n\x02id\x18\x01 \x01(\t\"3\n\x12RetryBatchResponse\x12\x0c\n\x04jobs\x18\x01 \x01(\x04\x12\x0f\n\x07redrive\x18\x02 \x01(\t\"\x80\x04\n\x05\x42\x61tch\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x05state\x18\x03 \x01(\x0e\x32\x15.muster.v1.BatchState\x12\x0e\n\x06parent\x18\x04 \x01(\t\x12.\n\ncreated_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\x08\x65nded_at\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x30\n\x0c\x65xpected_end\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04jobs\x18\x08 \x01(\x04\x12\x0f\n\x07pending\x18\t \x01(\x04\x12\x11\n\tsucceeded\x18\n \x01(\x04\x12\x0c\n\x04\x64\x65\x61\x64\x18\x0b \x01(\x04\x12\x11\n\tcancelled\x18\x0c \x01(\x04\x12\x0f\n\x07\x65xpired\x18\r \x01(\x04\x12\x0f\n\x07retried\x18\x0e \x01(\x04\x12\x17\n\x0fpending_batches\x18\x0f \x01(\r\x12,\n\non_success\x18\x10 \x01(\x0b\x32\x18.muster.v1.BatchCallback\x12-\n\x0bon_complete\x18\x11 \x01(\x0b\x32\x18.muster.v1.BatchCallback\x12,\n\non_failure\x18\x12 \x01(\x0b\x32\x18.muster.v1.BatchCallback\"-\n\rBatchCallback\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0e\n\x06job_id\x18\x02 \x01(\t*\xc2\x01\n\nBatchState\x12\x1b\n\x17\x42\x41TCH_STATE_UNSPECIFIED\x10\x00\x12\x14\n\x10\x42\x41TCH_STATE_OPEN\x10\x01\x12\x17\n\x13\x42\x41TCH_STATE_RUNNING\x10\x02\x12\x19\n\x15\x42\x41TCH_STATE_SUCCEEDED\x10\x03\x12\x16\n\x12\x42\x41TCH_STATE_FAILED\x10\x04\x12\x19\n\x15\x42\x41TCH_STATE_CANCELLED\x10\x05\x12\x1a\n\x16\x42\x41TCH_STATE_CANCELLING\x10\x06\x32\xc2\x04\n\x0c\x42\x61tchService\x12L\n\tOpenBatch\x12\x1b.muster.v1.OpenBatchRequest\x1a\x1c.muster.v1.OpenBatchResponse\"\x04\xe8\x81&\x03\x12L\n\tSealBatch\x12\x1b.muster.v1.SealBatchRequest\x1a\x1c.muster.v1.SealBatchResponse\"\x04\xe8\x81&\x03\x12R\n\x0b\x45xtendBatch\x12\x1d.muster.v1.ExtendBatchRequest\x1a\x1e.muster.v1.ExtendBatchResponse\"\x04\xe8\x81&\x05\x12I\n\x08GetBatch\x12\x1a.muster.v1.GetBatchRequest\x1a\x1b.muster.v1.GetBatchResponse\"\x04\xe8\x81&\x02\x12R\n\x0bListBatches\x12\x1d.muster.v1.ListBatchesRequest\x1a\x1e.muster.v1.ListBatchesResponse\"\x04\xe8\x81&\x02\x12R\n\x0b\x43\x61ncelBatch\x12\x1d.muster.v1.CancelBatchRequest\x1a\x1e.muster.v1.CancelBatchResponse\"\x04\xe8\x81&\x04\x12O\n\nRetryBatch\x12\x1c.muster.v1.RetryBatchRequest\x1a\x1d.muster.v1.RetryBatchResponse\"\x04\xe8\x81&\x06\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -49,8 +49,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_BATCHSERVICE'].methods_by_name['CancelBatch']._serialized_options = b'\350\201&\004'
   _globals['_BATCHSERVICE'].methods_by_name['RetryBatch']._loaded_options = None
   _globals['_BATCHSERVICE'].methods_by_name['RetryBatch']._serialized_options = b'\350\201&\006'
-  _globals['_BATCHSTATE']._serialized_start=1554
-  _globals['_BATCHSTATE']._serialized_end=1748
+  _globals['_BATCHSTATE']._serialized_start=1599
+  _globals['_BATCHSTATE']._serialized_end=1793
   _globals['_OPENBATCHREQUEST']._serialized_start=150
   _globals['_OPENBATCHREQUEST']._serialized_end=331
   _globals['_OPENBATCHRESPONSE']._serialized_start=333
@@ -64,25 +64,25 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_EXTENDBATCHRESPONSE']._serialized_start=506
   _globals['_EXTENDBATCHRESPONSE']._serialized_end=562
   _globals['_GETBATCHREQUEST']._serialized_start=564
-  _globals['_GETBATCHREQUEST']._serialized_end=593
-  _globals['_GETBATCHRESPONSE']._serialized_start=595
-  _globals['_GETBATCHRESPONSE']._serialized_end=646
-  _globals['_LISTBATCHESREQUEST']._serialized_start=648
-  _globals['_LISTBATCHESREQUEST']._serialized_end=718
-  _globals['_LISTBATCHESRESPONSE']._serialized_start=720
-  _globals['_LISTBATCHESRESPONSE']._serialized_end=790
-  _globals['_CANCELBATCHREQUEST']._serialized_start=792
-  _globals['_CANCELBATCHREQUEST']._serialized_end=866
-  _globals['_CANCELBATCHRESPONSE']._serialized_start=868
-  _globals['_CANCELBATCHRESPONSE']._serialized_end=903
-  _globals['_RETRYBATCHREQUEST']._serialized_start=905
-  _globals['_RETRYBATCHREQUEST']._serialized_end=936
-  _globals['_RETRYBATCHRESPONSE']._serialized_start=938
-  _globals['_RETRYBATCHRESPONSE']._serialized_end=989
-  _globals['_BATCH']._serialized_start=992
-  _globals['_BATCH']._serialized_end=1504
-  _globals['_BATCHCALLBACK']._serialized_start=1506
-  _globals['_BATCHCALLBACK']._serialized_end=1551
-  _globals['_BATCHSERVICE']._serialized_start=1751
-  _globals['_BATCHSERVICE']._serialized_end=2329
+  _globals['_GETBATCHREQUEST']._serialized_end=614
+  _globals['_GETBATCHRESPONSE']._serialized_start=616
+  _globals['_GETBATCHRESPONSE']._serialized_end=691
+  _globals['_LISTBATCHESREQUEST']._serialized_start=693
+  _globals['_LISTBATCHESREQUEST']._serialized_end=763
+  _globals['_LISTBATCHESRESPONSE']._serialized_start=765
+  _globals['_LISTBATCHESRESPONSE']._serialized_end=835
+  _globals['_CANCELBATCHREQUEST']._serialized_start=837
+  _globals['_CANCELBATCHREQUEST']._serialized_end=911
+  _globals['_CANCELBATCHRESPONSE']._serialized_start=913
+  _globals['_CANCELBATCHRESPONSE']._serialized_end=948
+  _globals['_RETRYBATCHREQUEST']._serialized_start=950
+  _globals['_RETRYBATCHREQUEST']._serialized_end=981
+  _globals['_RETRYBATCHRESPONSE']._serialized_start=983
+  _globals['_RETRYBATCHRESPONSE']._serialized_end=1034
+  _globals['_BATCH']._serialized_start=1037
+  _globals['_BATCH']._serialized_end=1549
+  _globals['_BATCHCALLBACK']._serialized_start=1551
+  _globals['_BATCHCALLBACK']._serialized_end=1596
+  _globals['_BATCHSERVICE']._serialized_start=1796
+  _globals['_BATCHSERVICE']._serialized_end=2374
 # @@protoc_insertion_point(module_scope)

@@ -76,16 +76,20 @@ class ExtendBatchResponse(_message.Message):
     def __init__(self, jobs: _Optional[_Iterable[_Union[_jobs_pb2.Enqueued, _Mapping]]] = ...) -> None: ...
 
 class GetBatchRequest(_message.Message):
-    __slots__ = ("id",)
+    __slots__ = ("id", "check_retry")
     ID_FIELD_NUMBER: _ClassVar[int]
+    CHECK_RETRY_FIELD_NUMBER: _ClassVar[int]
     id: str
-    def __init__(self, id: _Optional[str] = ...) -> None: ...
+    check_retry: bool
+    def __init__(self, id: _Optional[str] = ..., check_retry: bool = ...) -> None: ...
 
 class GetBatchResponse(_message.Message):
-    __slots__ = ("batch",)
+    __slots__ = ("batch", "retry_obstacle")
     BATCH_FIELD_NUMBER: _ClassVar[int]
+    RETRY_OBSTACLE_FIELD_NUMBER: _ClassVar[int]
     batch: Batch
-    def __init__(self, batch: _Optional[_Union[Batch, _Mapping]] = ...) -> None: ...
+    retry_obstacle: str
+    def __init__(self, batch: _Optional[_Union[Batch, _Mapping]] = ..., retry_obstacle: _Optional[str] = ...) -> None: ...
 
 class ListBatchesRequest(_message.Message):
     __slots__ = ("page_size", "after", "parent")

@@ -29,7 +29,7 @@ from muster._proto import jobs_pb2 as muster_dot_v1_dot_jobs__pb2
 from muster._proto import rights_pb2 as muster_dot_v1_dot_rights__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19muster/v1/workflows.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14muster/v1/jobs.proto\x1a\x16muster/v1/rights.proto\"C\n\x0eWorkflowParent\x12\x0c\n\x04name\x18\x01 \x01(\t\x12#\n\x04need\x18\x02 \x01(\x0e\x32\x15.muster.v1.ParentNeed\"\x92\x01\n\x0bWorkflowJob\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x1f\n\x03job\x18\x02 \x01(\x0b\x32\x12.muster.v1.JobSpec\x12(\n\x05\x61\x66ter\x18\x03 \x03(\x0b\x32\x19.muster.v1.WorkflowParent\x12*\n\x04when\x18\x04 \x01(\x0e\x32\x1c.muster.v1.WorkflowCondition\"T\n\x12RunWorkflowRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x04jobs\x18\x03 \x03(\x0b\x32\x16.muster.v1.WorkflowJob\"2\n\x13RunWorkflowResponse\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07\x65xisted\x18\x02 \x01(\x08\" \n\x12GetWorkflowRequest\x12\n\n\x02id\x18\x01 \x01(\t\"<\n\x13GetWorkflowResponse\x12%\n\x08workflow\x18\x01 \x01(\x0b\x32\x13.muster.v1.Workflow\"8\n\x14ListWorkflowsRequest\x12\x11\n\tpage_size\x18\x01 \x01(\r\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\"M\n\x15ListWorkflowsResponse\x12&\n\tworkflows\x18\x01 \x03(\x0b\x32\x13.muster.v1.Workflow\x12\x0c\n\x04more\x18\x02 \x01(\x08\"M\n\x15\x43\x61ncelWorkflowRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12(\n\x05grace\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\"<\n\x16\x43\x61ncelWorkflowResponse\x12\x11\n\tcancelled\x18\x01 \x01(\r\x12\x0f\n\x07running\x18\x02 \x01(\r\"\"\n\x14RetryWorkflowRequest\x12\n\n\x02id\x18\x01 \x01(\t\"%\n\x15RetryWorkflowResponse\x12\x0c\n\x04jobs\x18\x01 \x01(\r\"\xcc\x02\n\x08Workflow\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\'\n\x05state\x18\x03 \x01(\x0e\x32\x18.muster.v1.WorkflowState\x12.\n\ncreated_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\x08\x65nded_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04jobs\x18\x06 \x01(\r\x12\x11\n\tsucceeded\x18\x07 \x01(\r\x12\x0c\n\x04\x64\x65\x61\x64\x18\x08 \x01(\r\x12\x11\n\tcancelled\x18\t \x01(\r\x12\x0f\n\x07\x65xpired\x18\n \x01(\r\x12\x0f\n\x07skipped\x18\x0b \x01(\r\x12\x0f\n\x07retries\x18\x0c \x01(\r\x12*\n\x07members\x18\r \x03(\x0b\x32\x19.muster.v1.WorkflowMember\"\xb8\x02\n\x0eWorkflowMember\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\"\n\x05state\x18\x02 \x01(\x0e\x32\x13.muster.v1.JobState\x12\x0e\n\x06job_id\x18\x03 \x01(\t\x12\x0c\n\x04kind\x18\x04 \x01(\t\x12(\n\x05\x61\x66ter\x18\x05 \x03(\x0b\x32\x19.muster.v1.WorkflowParent\x12\"\n\x05\x65rror\x18\x06 \x01(\x0b\x32\x13.muster.v1.JobError\x12.\n\nstarted_at\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\x08\x65nded_at\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12*\n\x04when\x18\t \x01(\x0e\x32\x1c.muster.v1.WorkflowCondition\"\xd1\x01\n\x0cParentResult\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06job_id\x18\x02 \x01(\t\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\"\n\x05state\x18\x04 \x01(\x0e\x32\x13.muster.v1.JobState\x12\x0e\n\x06result\x18\x05 \x01(\x0c\x12\x10\n\x08left_out\x18\x06 \x01(\x08\x12\"\n\x05\x65rror\x18\x07 \x01(\x0b\x32\x13.muster.v1.JobError\x12+\n\x0bresult_json\x18\x08 \x01(\x0b\x32\x16.google.protobuf.Value*s\n\nParentNeed\x12\x1b\n\x17PARENT_NEED_UNSPECIFIED\x10\x00\x12\x19\n\x15PARENT_NEED_SUCCEEDED\x10\x01\x12\x15\n\x11PARENT_NEED_ENDED\x10\x02\x12\x16\n\x12PARENT_NEED_FAILED\x10\x03*z\n\x11WorkflowCondition\x12\"\n\x1eWORKFLOW_CONDITION_UNSPECIFIED\x10\x00\x12!\n\x1dWORKFLOW_CONDITION_ANY_FAILED\x10\x01\x12\x1e\n\x1aWORKFLOW_CONDITION_FINALLY\x10\x02*\xa2\x01\n\rWorkflowState\x12\x1e\n\x1aWORKFLOW_STATE_UNSPECIFIED\x10\x00\x12\x1a\n\x16WORKFLOW_STATE_RUNNING\x10\x01\x12\x1c\n\x18WORKFLOW_STATE_SUCCEEDED\x10\x02\x12\x19\n\x15WORKFLOW_STATE_FAILED\x10\x03\x12\x1c\n\x18WORKFLOW_STATE_CANCELLED\x10\x04\x32\xca\x03\n\x0fWorkflowService\x12R\n\x0bRunWorkflow\x12\x1d.muster.v1.RunWorkflowRequest\x1a\x1e.muster.v1.RunWorkflowResponse\"\x04\xe8\x81&\x03\x12R\n\x0bGetWorkflow\x12\x1d.muster.v1.GetWorkflowRequest\x1a\x1e.muster.v1.GetWorkflowResponse\"\x04\xe8\x81&\x02\x12X\n\rListWorkflows\x12\x1f.muster.v1.ListWorkflowsRequest\x1a .muster.v1.ListWorkflowsResponse\"\x04\xe8\x81&\x02\x12[\n\x0e\x43\x61ncelWorkflow\x12 .muster.v1.CancelWorkflowRequest\x1a!.muster.v1.CancelWorkflowResponse\"\x04\xe8\x81&\x04\x12X\n\rRetryWorkflow\x12\x1f.muster.v1.RetryWorkflowRequest\x1a .muster.v1.RetryWorkflowResponse\"\x04\xe8\x81&\x06\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19muster/v1/workflows.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14muster/v1/jobs.proto\x1a\x16muster/v1/rights.proto\"C\n\x0eWorkflowParent\x12\x0c\n\x04name\x18\x01 \x01(\t\x12#\n\x04need\x18\x02 \x01(\x0e\x32\x15.muster.v1.ParentNeed\"\x92\x01\n\x0bWorkflowJob\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x1f\n\x03job\x18\x02 \x01(\x0b\x32\x12.muster.v1.JobSpec\x12(\n\x05\x61\x66ter\x18\x03 \x03(\x0b\x32\x19.muster.v1.WorkflowParent\x12*\n\x04when\x18\x04 \x01(\x0e\x32\x1c.muster.v1.WorkflowCondition\"T\n\x12RunWorkflowRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12$\n\x04jobs\x18\x03 \x03(\x0b\x32\x16.muster.v1.WorkflowJob\"2\n\x13RunWorkflowResponse\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07\x65xisted\x18\x02 \x01(\x08\" \n\x12GetWorkflowRequest\x12\n\n\x02id\x18\x01 \x01(\t\"T\n\x13GetWorkflowResponse\x12%\n\x08workflow\x18\x01 \x01(\x0b\x32\x13.muster.v1.Workflow\x12\x16\n\x0eretry_obstacle\x18\x02 \x01(\t\"8\n\x14ListWorkflowsRequest\x12\x11\n\tpage_size\x18\x01 \x01(\r\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\"M\n\x15ListWorkflowsResponse\x12&\n\tworkflows\x18\x01 \x03(\x0b\x32\x13.muster.v1.Workflow\x12\x0c\n\x04more\x18\x02 \x01(\x08\"M\n\x15\x43\x61ncelWorkflowRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12(\n\x05grace\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\"<\n\x16\x43\x61ncelWorkflowResponse\x12\x11\n\tcancelled\x18\x01 \x01(\r\x12\x0f\n\x07running\x18\x02 \x01(\r\"\"\n\x14RetryWorkflowRequest\x12\n\n\x02id\x18\x01 \x01(\t\"%\n\x15RetryWorkflowResponse\x12\x0c\n\x04jobs\x18\x01 \x01(\r\"\xcc\x02\n\x08Workflow\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\'\n\x05state\x18\x03 \x01(\x0e\x32\x18.muster.v1.WorkflowState\x12.\n\ncreated_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\x08\x65nded_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04jobs\x18\x06 \x01(\r\x12\x11\n\tsucceeded\x18\x07 \x01(\r\x12\x0c\n\x04\x64\x65\x61\x64\x18\x08 \x01(\r\x12\x11\n\tcancelled\x18\t \x01(\r\x12\x0f\n\x07\x65xpired\x18\n \x01(\r\x12\x0f\n\x07skipped\x18\x0b \x01(\r\x12\x0f\n\x07retries\x18\x0c \x01(\r\x12*\n\x07members\x18\r \x03(\x0b\x32\x19.muster.v1.WorkflowMember\"\xb8\x02\n\x0eWorkflowMember\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\"\n\x05state\x18\x02 \x01(\x0e\x32\x13.muster.v1.JobState\x12\x0e\n\x06job_id\x18\x03 \x01(\t\x12\x0c\n\x04kind\x18\x04 \x01(\t\x12(\n\x05\x61\x66ter\x18\x05 \x03(\x0b\x32\x19.muster.v1.WorkflowParent\x12\"\n\x05\x65rror\x18\x06 \x01(\x0b\x32\x13.muster.v1.JobError\x12.\n\nstarted_at\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\x08\x65nded_at\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12*\n\x04when\x18\t \x01(\x0e\x32\x1c.muster.v1.WorkflowCondition\"\xd1\x01\n\x0cParentResult\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06job_id\x18\x02 \x01(\t\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\"\n\x05state\x18\x04 \x01(\x0e\x32\x13.muster.v1.JobState\x12\x0e\n\x06result\x18\x05 \x01(\x0c\x12\x10\n\x08left_out\x18\x06 \x01(\x08\x12\"\n\x05\x65rror\x18\x07 \x01(\x0b\x32\x13.muster.v1.JobError\x12+\n\x0bresult_json\x18\x08 \x01(\x0b\x32\x16.google.protobuf.Value*s\n\nParentNeed\x12\x1b\n\x17PARENT_NEED_UNSPECIFIED\x10\x00\x12\x19\n\x15PARENT_NEED_SUCCEEDED\x10\x01\x12\x15\n\x11PARENT_NEED_ENDED\x10\x02\x12\x16\n\x12PARENT_NEED_FAILED\x10\x03*z\n\x11WorkflowCondition\x12\"\n\x1eWORKFLOW_CONDITION_UNSPECIFIED\x10\x00\x12!\n\x1dWORKFLOW_CONDITION_ANY_FAILED\x10\x01\x12\x1e\n\x1aWORKFLOW_CONDITION_FINALLY\x10\x02*\xa2\x01\n\rWorkflowState\x12\x1e\n\x1aWORKFLOW_STATE_UNSPECIFIED\x10\x00\x12\x1a\n\x16WORKFLOW_STATE_RUNNING\x10\x01\x12\x1c\n\x18WORKFLOW_STATE_SUCCEEDED\x10\x02\x12\x19\n\x15WORKFLOW_STATE_FAILED\x10\x03\x12\x1c\n\x18WORKFLOW_STATE_CANCELLED\x10\x04\x32\xca\x03\n\x0fWorkflowService\x12R\n\x0bRunWorkflow\x12\x1d.muster.v1.RunWorkflowRequest\x1a\x1e.muster.v1.RunWorkflowResponse\"\x04\xe8\x81&\x03\x12R\n\x0bGetWorkflow\x12\x1d.muster.v1.GetWorkflowRequest\x1a\x1e.muster.v1.GetWorkflowResponse\"\x04\xe8\x81&\x02\x12X\n\rListWorkflows\x12\x1f.muster.v1.ListWorkflowsRequest\x1a .muster.v1.ListWorkflowsResponse\"\x04\xe8\x81&\x02\x12[\n\x0e\x43\x61ncelWorkflow\x12 .muster.v1.CancelWorkflowRequest\x1a!.muster.v1.CancelWorkflowResponse\"\x04\xe8\x81&\x04\x12X\n\rRetryWorkflow\x12\x1f.muster.v1.RetryWorkflowRequest\x1a .muster.v1.RetryWorkflowResponse\"\x04\xe8\x81&\x06\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -46,12 +46,12 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_WORKFLOWSERVICE'].methods_by_name['CancelWorkflow']._serialized_options = b'\350\201&\004'
   _globals['_WORKFLOWSERVICE'].methods_by_name['RetryWorkflow']._loaded_options = None
   _globals['_WORKFLOWSERVICE'].methods_by_name['RetryWorkflow']._serialized_options = b'\350\201&\006'
-  _globals['_PARENTNEED']._serialized_start=1848
-  _globals['_PARENTNEED']._serialized_end=1963
-  _globals['_WORKFLOWCONDITION']._serialized_start=1965
-  _globals['_WORKFLOWCONDITION']._serialized_end=2087
-  _globals['_WORKFLOWSTATE']._serialized_start=2090
-  _globals['_WORKFLOWSTATE']._serialized_end=2252
+  _globals['_PARENTNEED']._serialized_start=1872
+  _globals['_PARENTNEED']._serialized_end=1987
+  _globals['_WORKFLOWCONDITION']._serialized_start=1989
+  _globals['_WORKFLOWCONDITION']._serialized_end=2111
+  _globals['_WORKFLOWSTATE']._serialized_start=2114
+  _globals['_WORKFLOWSTATE']._serialized_end=2276
   _globals['_WORKFLOWPARENT']._serialized_start=181
   _globals['_WORKFLOWPARENT']._serialized_end=248
   _globals['_WORKFLOWJOB']._serialized_start=251
@@ -63,25 +63,25 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETWORKFLOWREQUEST']._serialized_start=537
   _globals['_GETWORKFLOWREQUEST']._serialized_end=569
   _globals['_GETWORKFLOWRESPONSE']._serialized_start=571
-  _globals['_GETWORKFLOWRESPONSE']._serialized_end=631
-  _globals['_LISTWORKFLOWSREQUEST']._serialized_start=633
-  _globals['_LISTWORKFLOWSREQUEST']._serialized_end=689
-  _globals['_LISTWORKFLOWSRESPONSE']._serialized_start=691
-  _globals['_LISTWORKFLOWSRESPONSE']._serialized_end=768
-  _globals['_CANCELWORKFLOWREQUEST']._serialized_start=770
-  _globals['_CANCELWORKFLOWREQUEST']._serialized_end=847
-  _globals['_CANCELWORKFLOWRESPONSE']._serialized_start=849
-  _globals['_CANCELWORKFLOWRESPONSE']._serialized_end=909
-  _globals['_RETRYWORKFLOWREQUEST']._serialized_start=911
-  _globals['_RETRYWORKFLOWREQUEST']._serialized_end=945
-  _globals['_RETRYWORKFLOWRESPONSE']._serialized_start=947
-  _globals['_RETRYWORKFLOWRESPONSE']._serialized_end=984
-  _globals['_WORKFLOW']._serialized_start=987
-  _globals['_WORKFLOW']._serialized_end=1319
-  _globals['_WORKFLOWMEMBER']._serialized_start=1322
-  _globals['_WORKFLOWMEMBER']._serialized_end=1634
-  _globals['_PARENTRESULT']._serialized_start=1637
-  _globals['_PARENTRESULT']._serialized_end=1846
-  _globals['_WORKFLOWSERVICE']._serialized_start=2255
-  _globals['_WORKFLOWSERVICE']._serialized_end=2713
+  _globals['_GETWORKFLOWRESPONSE']._serialized_end=655
+  _globals['_LISTWORKFLOWSREQUEST']._serialized_start=657
+  _globals['_LISTWORKFLOWSREQUEST']._serialized_end=713
+  _globals['_LISTWORKFLOWSRESPONSE']._serialized_start=715
+  _globals['_LISTWORKFLOWSRESPONSE']._serialized_end=792
+  _globals['_CANCELWORKFLOWREQUEST']._serialized_start=794
+  _globals['_CANCELWORKFLOWREQUEST']._serialized_end=871
+  _globals['_CANCELWORKFLOWRESPONSE']._serialized_start=873
+  _globals['_CANCELWORKFLOWRESPONSE']._serialized_end=933
+  _globals['_RETRYWORKFLOWREQUEST']._serialized_start=935
+  _globals['_RETRYWORKFLOWREQUEST']._serialized_end=969
+  _globals['_RETRYWORKFLOWRESPONSE']._serialized_start=971
+  _globals['_RETRYWORKFLOWRESPONSE']._serialized_end=1008
+  _globals['_WORKFLOW']._serialized_start=1011
+  _globals['_WORKFLOW']._serialized_end=1343
+  _globals['_WORKFLOWMEMBER']._serialized_start=1346
+  _globals['_WORKFLOWMEMBER']._serialized_end=1658
+  _globals['_PARENTRESULT']._serialized_start=1661
+  _globals['_PARENTRESULT']._serialized_end=1870
+  _globals['_WORKFLOWSERVICE']._serialized_start=2279
+  _globals['_WORKFLOWSERVICE']._serialized_end=2737
 # @@protoc_insertion_point(module_scope)

@@ -89,10 +89,12 @@ class GetWorkflowRequest(_message.Message):
     def __init__(self, id: _Optional[str] = ...) -> None: ...
 
 class GetWorkflowResponse(_message.Message):
-    __slots__ = ("workflow",)
+    __slots__ = ("workflow", "retry_obstacle")
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    RETRY_OBSTACLE_FIELD_NUMBER: _ClassVar[int]
     workflow: Workflow
-    def __init__(self, workflow: _Optional[_Union[Workflow, _Mapping]] = ...) -> None: ...
+    retry_obstacle: str
+    def __init__(self, workflow: _Optional[_Union[Workflow, _Mapping]] = ..., retry_obstacle: _Optional[str] = ...) -> None: ...
 
 class ListWorkflowsRequest(_message.Message):
     __slots__ = ("page_size", "after")

@@ -145,7 +145,7 @@ fn each_wait_reason_includes_remedy() {
         ),
         (
             order(Some("d")),
-            "muster job redrive d, or muster queue release mail account:7",
+            "muster job redrive d (for a workflow step, retry its workflow), or muster queue release mail account:7",
         ),
         (
             paused,
