@@ -37,8 +37,8 @@ use crate::types::{Address, LogId, TypeConfig, Vote};
 type RpcError = RPCError<TypeConfig>;
 type AppendResult = Result<Option<LogId>, StreamAppendError<TypeConfig>>;
 
-/// The minimum timeout of a vote or leadership transfer request, even if openraft's own limit is shorter. A busy
-/// two-core machine needs this long.
+/// The minimum timeout of a heartbeat, vote or leadership transfer request, even if openraft's soft limit is shorter. A
+/// busy two-core machine needs this long.
 const DEADLINE_MIN: Duration = Duration::from_millis(300);
 
 /// Creates a [`Peer`] for each other member.
@@ -106,22 +106,23 @@ impl Peer {
 
     /// Sends a heartbeat and waits for the response.
     async fn send_heartbeat(&mut self, client: Client, beat: wire::AppendRequest) -> Result<AppendResult, RpcError> {
-        // Take ownership of the stream until the response arrives, so that the stream is dropped if openraft cancels
-        // the wait. Otherwise, a late response would be attributed to the next heartbeat and could confirm a majority
+        // Take ownership of the stream until the response arrives, so that the stream is dropped if the wait times
+        // out. Otherwise, a late response would be attributed to the next heartbeat and could confirm a majority
         // that no longer exists.
         let kept = self
             .heartbeats
             .take()
             .filter(|heartbeats| !heartbeats.requests.is_closed());
         let mut heartbeats = if let Some(heartbeats) = kept {
+            // If the stream has closed, the reply stream reports the cause.
+            let _ended = heartbeats.requests.try_send(beat);
             heartbeats
         } else {
+            // The first heartbeat is sent while the stream opens, so that it also takes only one round trip.
             let (requests, received) = mpsc::channel(1);
-            let replies = open(client, ReceiverStream::new(received)).await?;
+            let replies = open(client, stream::iter([beat]).chain(ReceiverStream::new(received))).await?;
             HeartbeatStream { requests, replies }
         };
-        // If the stream has closed, the reply stream reports the cause.
-        let _ended = heartbeats.requests.try_send(beat);
         let reply = heartbeats.replies.message().await.transpose();
         let result = answered(reply.unwrap_or_else(|| Err(Status::unavailable("the heartbeat stream closed"))))?;
         // After an unsuccessful response, the member closes the stream, so it cannot be reused.
@@ -157,9 +158,14 @@ impl Peer {
     }
 }
 
+/// Returns the timeout of a short request.
+fn deadline(option: &RPCOption) -> Duration {
+    option.soft_ttl().max(DEADLINE_MIN)
+}
+
 fn timed<T>(message: T, option: &RPCOption) -> Request<T> {
     let mut request = Request::new(message);
-    request.set_timeout(option.hard_ttl().max(DEADLINE_MIN));
+    request.set_timeout(deadline(option));
     request
 }
 
@@ -195,7 +201,6 @@ fn vote_response(reply: wire::VoteReply) -> Result<VoteResponse<TypeConfig>, Rpc
 }
 
 /// Opens a stream for log entries or heartbeats. The stream has no deadline and lasts as long as its connection.
-/// openraft applies its own timeout to heartbeats.
 async fn open(
     mut client: Client,
     requests: impl Stream<Item = wire::AppendRequest> + Send + 'static,
@@ -299,7 +304,7 @@ impl NetStreamAppend<TypeConfig> for Peer {
     fn stream_append<S>(
         &mut self,
         input: S,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> BoxFuture<'_, Result<BoxStream<'_, Result<AppendResult, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
@@ -328,12 +333,15 @@ impl NetStreamAppend<TypeConfig> for Peer {
             // Heartbeats are sent one at a time.
             if self.lane == Lane::Control {
                 let stamp = acknowledgements.stamp(&first);
-                let result = self.send_heartbeat(client, first).await?;
+                let response = tokio::time::timeout(deadline(&option), self.send_heartbeat(client, first)).await;
+                let result = response.map_err(|elapsed| RPCError::Network(NetworkError::new(&elapsed)))??;
                 if accepts_leader(&result) {
                     acknowledgements.record(follower, stamp);
                 }
                 return Ok(stream::iter([Ok(result)]).boxed());
             }
+            // Entries can take far longer than `option` allows, on a slow link or disk. The stream fails instead when
+            // its connection makes no progress.
             let pacer = Pacer::new(follower, self.followers.clone());
             // The follower responds once to each request, in order.
             let in_flight = Arc::new(Mutex::new(VecDeque::new()));
@@ -419,5 +427,56 @@ impl NetSnapshot<TypeConfig> for Peer {
                 Ok(SnapshotResponse::new(vote))
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_store::StoreOptions;
+    use tokio::time::Instant;
+
+    use super::*;
+    use crate::options::MemberConfig;
+
+    #[tokio::test(start_paused = true)]
+    async fn unanswered_heartbeat_and_vote_fail_at_the_soft_limit() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(StoreOptions::new(dir.path().join("data"))).unwrap();
+        let member = MemberConfig {
+            id: 2,
+            peer: "127.0.0.1:1".to_owned(),
+            ..MemberConfig::default()
+        };
+        // The connection opens, but nothing reads from the other end.
+        let connect = Arc::new(|_, endpoint: &tonic::transport::Endpoint| {
+            muster_net::connect_lazy_with(endpoint, |_| async {
+                let (near, far) = tokio::io::duplex(1 << 16);
+                tokio::spawn(async move { (std::future::pending::<()>().await, far) });
+                Ok(near)
+            })
+        });
+        let network = Network {
+            channels: Channels::outside(1, &[member], connect),
+            store: store.clone(),
+            followers: Followers::default(),
+        };
+        let mut peer = network.peer(2, &Address::default(), Lane::Control);
+        let (option, vote) = (RPCOption::new(Duration::from_secs(1)), Vote::new(1, 1));
+        let allowed = option.soft_ttl()..option.hard_ttl();
+
+        let beat = AppendEntriesRequest {
+            vote,
+            prev_log_id: None,
+            entries: Vec::new(),
+            leader_commit: None,
+        };
+        let start = Instant::now();
+        assert!(peer.stream_append(stream::iter([beat]), option.clone()).await.is_err());
+        assert!(allowed.contains(&start.elapsed()), "{:?}", start.elapsed());
+
+        let start = Instant::now();
+        assert!(peer.vote(VoteRequest::new(vote, None), option).await.is_err());
+        assert!(allowed.contains(&start.elapsed()), "{:?}", start.elapsed());
+        store.close().unwrap();
     }
 }
