@@ -297,8 +297,15 @@ pub(crate) fn rollout_with_fallback() -> (Row, CommandBatch) {
     )
 }
 
-/// Returns alert rules with the conditions and fields that release 0.4 added, and the names of their fixtures.
-pub(crate) fn extended_alerts() -> [(&'static str, Row); 2] {
+/// Returns the rows with the alert conditions and fields that release 0.4 added, and the names of their fixtures.
+pub(crate) fn extended_alerts() -> [(&'static str, Row); 3] {
+    let mut stats = stats();
+    stats.series[0].counts.notifications = NotificationCounts {
+        succeeded: 1,
+        failed: 2,
+        dead: 3,
+        expired: 4,
+    };
     let row = |condition| {
         Row::Alert(AlertRow {
             tenant: TENANT,
@@ -321,5 +328,6 @@ pub(crate) fn extended_alerts() -> [(&'static str, Row); 2] {
     [
         ("row-alert-expired-2", row(AlertCondition::ExpiredJobs(3))),
         ("row-alert-blocked-2", row(AlertCondition::BlockedKeys(3))),
+        ("row-stats-notifications-2", Row::Stats(stats)),
     ]
 }
