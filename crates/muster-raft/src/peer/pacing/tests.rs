@@ -169,7 +169,7 @@ async fn only_a_continuation_is_merged_with_a_request_or_replaces_it() {
         for change in changes {
             let mut next = request(&[7], 6);
             change(&mut next);
-            let mut link = Link::new(true, 3).await;
+            let link = Link::new(true, 3).await;
             link.other_responds_in(1);
             let sent = [first.clone(), next];
             for request in &sent {
