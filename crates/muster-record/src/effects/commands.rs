@@ -35,7 +35,7 @@ pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, comman
         (Command::Enqueue(spec), Reply::Enqueued(reply)) => requested(effects, rows, spec, reply),
         (Command::Enqueue(_), Reply::Refused(refusal)) => effects.extend(conflict(refusal)),
         (Command::Redrive { spec, .. }, Reply::Refused(refusal)) if !spec.is_replay() => {
-            effects.extend(conflict(refusal))
+            effects.extend(conflict(refusal));
         }
         (Command::Redrive { spec, from, by }, Reply::Enqueued(reply)) => {
             let mut spec = JobSpec::clone(spec);
