@@ -194,3 +194,31 @@ async fn command_that_cannot_start_uses_up_no_attempts() {
     eventually("the job shows its error", LONG, has_error).await;
     assert_ne!(client.get(job).await.unwrap().state, JobState::Dead);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn canary_that_cannot_start_its_command_exits_and_its_jobs_fall_back() {
+    let cluster = Cluster::start().await;
+    let client = cluster.client().await;
+    let script = cluster.path().join("job");
+    std::fs::write(&script, "#!/bin/sh\nchmod a-x \"$0\"\n").unwrap();
+    std::fs::set_permissions(&script, PermissionsExt::from_mode(0o755)).unwrap();
+    let canary = cluster.begin(&format!("worker run script --build v2 -- {}", script.display()));
+    let breaking = enqueue(&client, "", Enqueue::new()).await;
+    assert_eq!(client.wait(breaking, LONG).await.unwrap().state, JobState::Succeeded);
+    cluster
+        .muster("rollout start --kind script --build v2 --percent 100 --fallback-after 1s")
+        .await
+        .assert_success();
+    let _stable = start_worker(&cluster);
+
+    let job = enqueue(&client, "stable", Enqueue::new().max_attempts(1)).await;
+    let finished = client.wait(job, LONG).await.unwrap();
+    assert_eq!(
+        (finished.state, &finished.result[..]),
+        (JobState::Succeeded, &b"stable"[..])
+    );
+    canary
+        .end()
+        .await
+        .assert_failure(&["cannot start its command", "Permission denied"]);
+}

@@ -7,6 +7,7 @@ mod process;
 mod process_group;
 mod program;
 mod run;
+mod start_failures;
 
 use std::time::{Duration, SystemTime};
 

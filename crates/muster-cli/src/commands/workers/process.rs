@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use muster_client::{Context, JobError, RawPayload, StopReason};
@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 
 use super::guard::Guard;
 use super::process_group::ProcessGroup;
+use super::start_failures::StartFailures;
 
 /// The exit code for a permanent failure: `EX_DATAERR` in `sysexits.h`.
 const EXIT_PERMANENT: i32 = 65;
@@ -45,6 +46,7 @@ pub(super) struct JobCommand {
     /// The time between SIGTERM and SIGKILL when the worker shuts down.
     pub(super) kill_after_shutdown: Duration,
     pub(super) guard: Guard,
+    pub(super) start_failures: StartFailures,
     pub(super) is_shutting_down: AtomicBool,
 }
 
@@ -93,8 +95,13 @@ impl JobCommand {
             // The job's attributes do not fit into the environment.
             io::ErrorKind::InvalidInput | io::ErrorKind::ArgumentListTooLong => not_run(JobError::retry(""), error),
             // The fault is this machine's, so the job is not charged with an attempt.
-            _ => not_run(JobError::snooze(NOT_RUN_DELAY), error),
+            _ => {
+                let message = format!("{}: {error}", self.program.display());
+                self.start_failures.record(message, Instant::now());
+                not_run(JobError::snooze(NOT_RUN_DELAY), error)
+            }
         })?;
+        self.start_failures.reset();
         let exit = self.communicate(child, payload, context, output).await;
         exit.map_err(|error| not_run(JobError::retry(""), error))
     }

@@ -14,6 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::guard::Guard;
 use super::log::Log;
 use super::process::JobCommand;
+use super::start_failures::StartFailures;
 use super::{init, program};
 use crate::commands::Run;
 use crate::exit;
@@ -82,6 +83,7 @@ pub(super) async fn run(run: &Run, args: RunArgs) -> Result<(), Failure> {
         kill_after_cancel: args.kill_after.unwrap_or(KILL_AFTER_CANCEL),
         kill_after_shutdown: args.kill_after.unwrap_or(KILL_AFTER_SHUTDOWN),
         guard: Guard::start().await.map_err(not_started)?,
+        start_failures: StartFailures::default(),
         is_shutting_down: AtomicBool::new(false),
     });
     let handler = Arc::clone(&command);
@@ -127,6 +129,10 @@ async fn work(worker: Worker, command: Arc<JobCommand>) -> Result<(), Failure> {
         let message = "the worker shut down because its process muster-worker-guard exited or stopped responding";
         return Err(Failure::local(ACTION, message, exit::FAILED));
     }
+    if let Some(error) = command.start_failures.fatal_error() {
+        let message = format!("the worker shut down because it cannot start its command {error}");
+        return Err(Failure::local(ACTION, message, exit::FAILED));
+    }
     Ok(())
 }
 
@@ -137,6 +143,7 @@ async fn shutdown(command: Arc<JobCommand>) {
         _ = terminate => {}
         () = hangup() => {}
         () = command.guard.lost() => {}
+        () = command.start_failures.wait_until_fatal() => {}
     }
     command.is_shutting_down.store(true, Ordering::Relaxed);
 }
