@@ -201,7 +201,7 @@ features! {
         /// only if it had confirmed its start.
         Suspects,
         /// Rollouts ignore draining workers, retry jobs that failed on the new build on the stable build, and can let
-        /// jobs for the stable build fall back to the new one.
+        /// jobs for the stable build fall back to the new one. They do not blame a build for a node failure.
         SafeRollouts,
         /// A replayed job does not interfere with real work: it yields its unique key, enqueues its cleanup job only if
         /// it had started, marks its descendants as replays, and waits again for an event that the original never

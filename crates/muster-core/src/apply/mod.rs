@@ -26,7 +26,7 @@ mod tick;
 
 pub use children::CHILD_REFUSED;
 pub(crate) use enqueue::Decision;
-pub(crate) use session::End;
+pub(crate) use session::{End, node_lost};
 
 use crate::collections::refs::TenantRef;
 use crate::core::{Core, Entry};

@@ -224,7 +224,9 @@ impl Core {
             error = heartbeat_error();
         }
         self.count_attempt(number, end, &error.class);
-        self.count_for_rollout(number, end);
+        if !(matches!(ending, Ending::Crashed(Crash::NodeLost(_))) && self.has(Feature::SafeRollouts)) {
+            self.count_for_rollout(number, end);
+        }
         let sole_worker = self.record_attempt(number, end, error);
         self.stop_attempt(number, learn);
         if let (Some((lease, digest)), false) = (reported, matches!(ending, Ending::Succeeded(_))) {

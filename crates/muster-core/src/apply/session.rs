@@ -196,7 +196,9 @@ pub(super) fn worker_lost(core: &Core, crashes: u32, alone: bool) -> JobError {
 }
 
 /// Returns the error for an attempt whose worker was connected to a node that failed.
-pub(super) fn node_lost(node: NodeId) -> JobError {
+///
+/// Rollouts recognise such an attempt in a job's history by this error, so its text affects routing.
+pub(crate) fn node_lost(node: NodeId) -> JobError {
     JobError {
         class: "crashed".into(),
         message: format!("node {node} failed or lost contact with the worker during the attempt").into(),

@@ -311,6 +311,26 @@ fn a_job_that_failed_on_the_canary_is_retried_on_the_stable_build() {
 }
 
 #[test]
+fn an_attempt_lost_with_its_node_is_not_blamed_on_the_canary() {
+    let (old, new) = old_and_new(|level| {
+        let sensitive = RolloutSettings {
+            max_failure_percent: Some(1),
+            min_attempts: Some(1),
+            ..with_grace(100)
+        };
+        let mut bed = started_at_level(level, 9, sensitive);
+        bed.enqueue(job(1));
+        connect(&mut bed, 3, "v2", 9);
+        let (session, received) = (SessionId(CANARY), bed.index);
+        bed.one(LeaseCommand::LoseWithNode { session, received }.into());
+        let retried_by = bed.row(1).lease.map(|lease| lease.session.0);
+        (rollout(&bed).state, rollout(&bed).results[0].failed, retried_by)
+    });
+    assert_eq!(old, (RolloutState::RolledBack, 1, Some(STABLE)));
+    assert_eq!(new, (RolloutState::Active, 0, Some(3)));
+}
+
+#[test]
 fn a_retry_returns_to_the_canary_if_no_stable_worker_can_run_it() {
     let mut bed = started(9, with_grace(100));
     close(&mut bed, STABLE);

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Departure;
+use crate::apply::node_lost;
 use crate::attempt::AttemptEnd;
 use crate::jobs::job::JobSpec;
 use crate::jobs::live::Job;
@@ -134,10 +135,14 @@ impl RolloutRow {
         if !self.selects(&job.spec) {
             return 0;
         }
-        let mut attempts = job.rare.iter().flat_map(|rare| &rare.past.kept);
+        let mut attempts = job.rare.iter().flat_map(|rare| rare.past.iter());
         let retries_on_stable = self.retries_on_stable
             && self.tenants.is_empty()
-            && attempts.any(|attempt| attempt.end.is_failure() && attempt.build.as_ref() == Some(&self.build));
+            && attempts.any(|(attempt, error)| {
+                attempt.end.is_failure()
+                    && attempt.build.as_ref() == Some(&self.build)
+                    && *error != node_lost(attempt.node)
+            });
         if retries_on_stable {
             self.id | RETRY_MARK
         } else {
