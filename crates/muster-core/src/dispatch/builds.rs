@@ -12,7 +12,7 @@ use crate::core::Core;
 use crate::jobs::job::JobState;
 use crate::level::Feature;
 use crate::protocol::command::WorkerClass;
-use crate::protocol::ids::{LogIndex, Timestamp};
+use crate::protocol::ids::{LogIndex, Name, Timestamp};
 use crate::rollout::{RolloutKey, RolloutRow, Side};
 use crate::stats::ALL_TENANTS;
 use crate::tenants::limit::LimitLevel;
@@ -36,10 +36,8 @@ impl Core {
             .into_iter()
             .filter(|class| self.rolled_back_by(lane, rollout, &classes[*class].what).is_none())
             .partition(|class| rollout.side_of_class(&classes[*class].what) == Side::New);
-        let is_promoted =
-            |class: &ClassRef| rollout.stable.is_some() && classes[*class].what.build() == rollout.stable.as_ref();
-        if stable.iter().any(is_promoted) {
-            stable.retain(|class| is_promoted(class));
+        if let Some(promoted) = self.promoted_build(lane, rollout, &stable) {
+            stable.retain(|class| classes[*class].what.build() == Some(promoted));
         }
         let (own, other) = match rollout.side_of_mark(lane.canary) {
             Side::New => (new, stable),
@@ -48,6 +46,29 @@ impl Core {
         let falls_back =
             own.is_empty() && rollout.permits_fallback(lane.canary) && self.fallback_time(lane, rollout).is_none();
         if falls_back { other } else { own }
+    }
+
+    /// Returns the promoted build that runs a lane's stable jobs, if one has workers among the `stable` classes. The build
+    /// that was promoted for the target of `rollout` takes precedence, followed by that of the most recently started
+    /// rollout that also covers the lane.
+    fn promoted_build<'a>(&'a self, lane: &Lane, rollout: &'a RolloutRow, stable: &[ClassRef]) -> Option<&'a Name> {
+        let has_workers = |build: &Name| {
+            stable
+                .iter()
+                .any(|class| self.dispatch.classes[*class].what.build() == Some(build))
+        };
+        let own = rollout.stable.as_ref().filter(|build| has_workers(build));
+        if own.is_some() || !self.has(Feature::SafeRollouts) {
+            return own;
+        }
+        let route = &self.dispatch.routes.get(lane.route).key;
+        let tenant = self.tenants[lane.tenant].row.id;
+        let covering = self.rollouts.covering(tenant, &route.queue, &route.kind);
+        covering
+            .filter_map(|row| Some((row.id, row.last_promoted()?)))
+            .filter(|(_, build)| has_workers(build))
+            .max()
+            .map(|(_, build)| build)
     }
 
     /// Returns the worker classes that accept a lane's jobs, regardless of which build they run.

@@ -299,6 +299,36 @@ fn a_queue_rollback_reports_a_kind_whose_own_rollout_it_leaves_without_a_worker(
 }
 
 #[test]
+fn stable_jobs_stay_on_the_build_that_an_overlapping_rollout_promoted() {
+    let (old, new) = old_and_new(|level| {
+        let mut bed = started_at_level(level, 0, settings("v2", 0));
+        change(&mut bed, RolloutAction::Promote);
+        connect(&mut bed, 3, "v3", 9);
+        change_for_queue(&mut bed, RolloutAction::Set(settings("v3", 0)));
+        bed.report(STABLE, vec![], 9);
+        bed.enqueue(job(1));
+        bed.report(CANARY, vec![], 9);
+        bed.row(1).lease.map(|lease| lease.session.0)
+    });
+    assert_eq!((old, new), (Some(STABLE), Some(CANARY)));
+}
+
+#[test]
+fn a_kind_rollback_that_a_queue_rollout_overrides_is_not_reported() {
+    let mut bed = started(9, settings("v2", 100));
+    close(&mut bed, STABLE);
+    change(&mut bed, RolloutAction::RollBack);
+    change_for_queue(&mut bed, RolloutAction::Set(settings("v2", 100)));
+    bed.enqueue(job(1));
+    assert_eq!(assigned(&bed, CANARY), [1].into());
+    let problems = bed
+        .core
+        .rollouts(ALL_TENANTS)
+        .flat_map(|row| bed.core.rollout_problems(row, true));
+    assert_eq!(problems.count(), 0);
+}
+
+#[test]
 fn a_job_that_failed_on_the_canary_is_retried_on_the_stable_build() {
     let (old, new) = old_and_new(|level| {
         let mut bed = started_at_level(level, 9, settings("v2", 100));

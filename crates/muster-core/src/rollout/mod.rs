@@ -292,8 +292,7 @@ impl Core {
         let rollback_index = previous.as_ref().map_or(0, |previous| previous.rollback_index);
         let (mut rejected, mut stable) = (Vec::new(), None);
         if let Some(previous) = previous {
-            let promoted = (previous.state == RolloutState::Promoted).then(|| previous.build.clone());
-            stable = promoted.or(previous.stable);
+            stable = previous.last_promoted().cloned();
             rejected = previous.rejected;
             rejected.extend((previous.state == RolloutState::RolledBack).then_some(previous.build));
             rejected.retain(|other| *other != build);

@@ -162,6 +162,14 @@ impl RolloutRow {
             && (hash % 100 < self.percent.into() || self.tenants.binary_search(&spec.tenant).is_ok())
     }
 
+    /// Returns the build that this rollout or an earlier one promoted most recently.
+    pub(crate) fn last_promoted(&self) -> Option<&Name> {
+        match self.state {
+            RolloutState::Promoted => Some(&self.build),
+            RolloutState::Active | RolloutState::RolledBack => self.stable.as_ref(),
+        }
+    }
+
     /// Returns whether this rollout or an earlier one rolled back `build`.
     pub(crate) fn excludes(&self, build: &Name) -> bool {
         self.rejected.contains(build) || (self.state == RolloutState::RolledBack && self.build == *build)
