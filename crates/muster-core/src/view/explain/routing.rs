@@ -9,6 +9,7 @@ use crate::protocol::command::{ANY_KIND, WorkerClass};
 use crate::protocol::explain::{RolloutRule, RoutingCause, RoutingProblem, UnservedJob};
 use crate::protocol::ids::Name;
 use crate::rollout::{RolloutKey, RolloutRow, RolloutState, Side};
+use crate::stats::ALL_TENANTS;
 use crate::storage::rows::Stored;
 use crate::tenants::limit::LimitLevel;
 
@@ -110,19 +111,31 @@ impl Core {
     /// Returns the kinds that are handled only by workers that the rollout excludes.
     fn uncovered_kinds<'a>(&'a self, row: &'a RolloutRow, key: &RolloutKey) -> BTreeMap<&'a Name, RoutingCause> {
         let strands_stable_jobs = row.state == RolloutState::Active && row.percent < 100 && !row.stable_fallback;
+        // The queues in which another rollout can take precedence. The empty name stands for those without a rollout.
+        let other_queues = Name::default();
+        let queues: Vec<&Name> = match row.level {
+            LimitLevel::Kind => {
+                let rows = self.rollouts(row.tenant).chain(self.rollouts(ALL_TENANTS));
+                let of_queues = rows.filter(|other| other.level == LimitLevel::Queue);
+                of_queues.map(|other| &other.name).chain([&other_queues]).collect()
+            }
+            _ => vec![&row.name],
+        };
         let cause = |class: &WorkerClass, kind: &Name| {
             let build = class.build()?;
-            // A kind's own rollout can take precedence over that of the queue.
-            let applying = || match row.level {
-                LimitLevel::Kind => Some(row),
-                _ => self
-                    .rollouts
-                    .rows
-                    .get(&self.rollouts.find(row.tenant, &row.name, kind)?),
+            let applying = |queue: &Name| self.rollouts.find(row.tenant, queue, kind);
+            let is_readmitted = || {
+                let keys = queues.iter().copied().filter_map(applying);
+                keys.filter(|other| self.serves(class, other))
+                    .filter_map(|other| self.rollouts.rows.get(&other))
+                    .any(|other| other.overrides(row, build))
             };
-            if row.excludes(build) && !applying()?.overrides(row, build) {
+            if row.excludes(build) && !is_readmitted() {
                 Some(excluded_by(row, build, RolloutRule::RolledBack))
-            } else if *build == row.build && strands_stable_jobs && applying()?.key() == *key {
+            } else if *build == row.build
+                && strands_stable_jobs
+                && (row.level == LimitLevel::Kind || applying(&row.name)? == *key)
+            {
                 Some(excluded_by(row, build, RolloutRule::NoStableWorker))
             } else {
                 None
