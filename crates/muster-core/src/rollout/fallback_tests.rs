@@ -493,3 +493,50 @@ fn random_changes_are_deterministic_and_every_unserved_job_has_a_reason() {
     }
     assert!(reasons > 0);
 }
+
+/// Returns a harness whose last log entry rolled back the build `v2` automatically.
+fn rolled_back_automatically(level: u32) -> Harness {
+    let sensitive = RolloutSettings {
+        max_failure_percent: Some(1),
+        min_attempts: Some(1),
+        ..settings("v2", 100)
+    };
+    let mut bed = started_at_level(level, 9, sensitive);
+    bed.enqueue(job(1));
+    bed.end(1, failed(true, 1));
+    bed
+}
+
+#[test]
+fn changing_a_rollout_after_its_rollback_names_the_rollback() {
+    let (old, new) = old_and_new(|level| {
+        let mut bed = rolled_back_automatically(level);
+        match change(&mut bed, RolloutAction::Set(RolloutSettings::default())) {
+            Reply::Refused(Refusal::OutOfRange { value, .. }) => value.to_string(),
+            other => panic!("{other:?}"),
+        }
+    });
+    assert_eq!((&*old, &*new), ("missing", "v2, which was rolled back automatically"));
+}
+
+#[test]
+fn an_automatic_rollback_is_audited() {
+    let (old, new) = old_and_new(|level| {
+        let bed = rolled_back_automatically(level);
+        bed.events.iter().find_map(|event| match event {
+            Event::Audited(record) => Some(record.call.clone()),
+            _ => None,
+        })
+    });
+    assert_eq!(old, None);
+    let call = new.unwrap();
+    assert_eq!(
+        [&*call.action, &*call.tenant, &*call.object, &*call.detail],
+        [
+            "AutomaticRollback",
+            "*",
+            "mail v2",
+            r#"{"kind":"mail","failed":"1","succeeded":"0","maxFailurePercent":1}"#
+        ]
+    );
+}

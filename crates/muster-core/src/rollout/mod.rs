@@ -231,6 +231,12 @@ impl Core {
                 _ => row,
             },
             (previous, Some(build)) => self.new_rollout(key, build, previous)?,
+            (Some(row), None) if is_safe && row.state == RolloutState::RolledBack => {
+                let how = if row.automatic { " automatically" } else { "" };
+                let value = format!("{}, which was rolled back{how}", row.build);
+                let allowed = "a build whose rollout is active; start a new rollout first";
+                return Err(out_of_range("build", value, allowed));
+            }
             (_, None) => {
                 return Err(out_of_range(
                     "build",
