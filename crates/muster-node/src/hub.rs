@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
-use muster_core::{Event, JobFilter, JobId, JobState, NodeId, SessionId, TenantId, Timestamp};
+use muster_core::{AuditedCall, Event, JobFilter, JobId, JobState, NodeId, SessionId, TenantId, Timestamp};
 use muster_failpoint::failpoint;
 use muster_raft::{AppliedEntry, ApplySink, SessionAttempts};
 use parking_lot::RwLock;
@@ -240,6 +240,13 @@ fn count(events: &[Event]) {
                     "a dead job is blocking its ordering key; redrive the job or release the key"
                 );
                 counts.orders_held += 1;
+            }
+            Event::Audited(record) if &*record.call.action == AuditedCall::AUTOMATIC_ROLLBACK => {
+                let call = &record.call;
+                tracing::warn!(
+                    tenant = %call.tenant, rollout = ?call.object, results = %call.detail,
+                    "a worker build was rolled back because too many of its attempts failed"
+                );
             }
             Event::Ticked(ticked) => counts.ticked(&ticked.tick),
             Event::LeaseRevoked { job, .. } => {

@@ -11,6 +11,7 @@ use crate::protocol::command::Command;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::TenantId;
 use crate::protocol::reply::{Event, Refusal, Reply};
+use crate::rollout::RolloutRow;
 
 impl Core {
     /// Applies a command and records its caller and outcome in the audit log. A duplicate is recorded only once.
@@ -84,6 +85,34 @@ impl Core {
             detail: format!(
                 r#"{{"logIndex":"{index}","newClusterId":"{:032x}"}}"#,
                 self.meta.cluster
+            )
+            .into(),
+            request: "".into(),
+            account: None,
+        };
+        let fingerprint = digest(&call);
+        self.record(call, None, AuditOutcome::Done, 1, fingerprint);
+    }
+
+    /// Records in the audit log that a rollout's new build was rolled back because of its failure rate.
+    pub(crate) fn audit_automatic_rollback(&mut self, row: &RolloutRow) {
+        if !self.has(Feature::SafeRollouts) {
+            return;
+        }
+        let results = row.results.first();
+        let (failed, succeeded) = results.map_or((0, 0), |results| (results.failed, results.succeeded));
+        let call = AuditedCall {
+            action: AuditedCall::AUTOMATIC_ROLLBACK.into(),
+            key: 0,
+            caller: "cluster".into(),
+            from: "".into(),
+            tenant: self.tenant_name(row.tenant).cloned().unwrap_or_else(|| "*".into()),
+            object: format!("{} {}", row.name, row.build).into(),
+            detail: format!(
+                r#"{{"{}":"{}","failed":"{failed}","succeeded":"{succeeded}","maxFailurePercent":{}}}"#,
+                row.level.as_str(),
+                row.name,
+                row.max_failure_percent
             )
             .into(),
             request: "".into(),

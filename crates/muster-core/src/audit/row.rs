@@ -40,6 +40,11 @@ pub struct AuditedCall {
     pub account: Option<(Name, Name)>,
 }
 
+impl AuditedCall {
+    /// The action with which the state machine records that it rolled back a worker build because of its failure rate.
+    pub const AUTOMATIC_ROLLBACK: &str = "AutomaticRollback";
+}
+
 /// The outcome of an audited API call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AuditOutcome {

@@ -375,6 +375,7 @@ impl Core {
             row.automatic.then(|| row.clone())
         });
         if let Some(row) = failing.flatten() {
+            self.audit_automatic_rollback(&row);
             self.end_rollout(row, RolloutState::RolledBack);
             self.effects.note(Effect::RolloutSet, key.0.0, digest(&key));
             self.reroute_lanes(&key);

@@ -47,7 +47,7 @@ impl Chain {
         let mut found = 0;
         for event in &applied.events {
             let Event::Audited(record) = event else { continue };
-            found += 1;
+            found += usize::from(&*record.call.action != AuditedCall::AUTOMATIC_ROLLBACK);
             if (record.number, record.hash) != (self.last + 1, record.hash_after(&self.hash)) {
                 return Err(format!("record {record:?} does not follow on {}", self.last));
             }
