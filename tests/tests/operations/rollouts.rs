@@ -190,3 +190,55 @@ async fn a_mistyped_queue_is_not_blamed_on_a_missing_handler() {
         .collect();
     assert_eq!(unmet, ["queue", "kind"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn starting_a_rolled_back_build_again_warns() {
+    let (_server, node) = start().await;
+    node.fetch("mail", "v1").await;
+    node.fetch("mail", "v2").await;
+    let line = "rollout start --kind mail --build v2 --percent 100 --max-failure-percent 1 --min-attempts 1";
+    assert_eq!(node.muster(line).await.stderr, "");
+    node.enqueue(mails(1)).await;
+    node.finish(&node.fetch("mail", "v2").await[0], Some("Bug")).await;
+    let warning = "v2 was rolled back automatically for kind mail";
+    assert_contains(&node.muster(line).await.stderr, &["warning", warning]);
+    assert_eq!(node.muster(line).await.stderr, "");
+
+    node.muster("rollout rollback --kind mail").await;
+    let restarted = node.muster(&format!("{line} -o json")).await.json();
+    assert_eq!(restarted["state"], "active");
+    assert_contains(
+        &restarted["warnings"].to_string(),
+        &["v2 was rolled back for kind mail"],
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn promotion_warns_about_a_rollout_that_keeps_jobs_from_the_build() {
+    let (_server, node) = start().await;
+    node.fetch("mail", "v1").await;
+    node.fetch("mail", "v2").await;
+    node.muster("rollout start --kind mail --build v2").await;
+    node.muster("rollout start --queue default --build v2").await;
+    let promoted = node.muster("rollout promote --kind mail").await;
+    assert_contains(&promoted.stderr, &["warning", "active rollout for queue default"]);
+    node.muster("rollout rollback --queue default").await;
+    let promoted = node.muster("rollout promote --kind mail").await;
+    assert_contains(&promoted.stderr, &["warning", "v2 was rolled back for queue default"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn promotion_and_rollback_reject_another_build() {
+    let (_server, node) = start().await;
+    node.fetch("mail", "v3").await;
+    node.muster("rollout start --kind mail --build v3").await;
+    for verb in ["promote", "rollback"] {
+        let arguments = ["rollout", verb, "--kind", "mail", "--build", "v2"];
+        muster(&arguments, &[("MUSTER_ADDRESS", &node.0)])
+            .await
+            .assert_failure(&["--build is v2", "has the build v3"]);
+    }
+    assert_eq!(node.muster("rollout list -o json").await.json()[0]["state"], "active");
+    let promoted = node.muster("rollout promote --kind mail --build v3 -o json").await;
+    assert_eq!(promoted.json()["state"], "promoted");
+}

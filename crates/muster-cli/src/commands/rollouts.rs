@@ -7,10 +7,11 @@ use muster_client::proto::{self, Rollout, RolloutState, RolloutTarget, SetRollou
 use serde_json::{Value, json};
 
 use crate::commands::Run;
+use crate::exit;
 use crate::failure::Failure;
 use crate::input::parse;
 use crate::output::message;
-use crate::views::{rollouts, routing};
+use crate::views::{rollout_warnings, rollouts, routing};
 
 /// Subcommands for rollouts.
 #[derive(Debug, Subcommand)]
@@ -34,9 +35,9 @@ pub enum Verb {
     /// List rollouts with the results of each build
     List,
     /// Send all jobs to the new build
-    Promote(Target),
+    Promote(Decision),
     /// Send no more jobs to the new build; running attempts continue
-    Rollback(Target),
+    Rollback(Decision),
     /// Delete a rollout, so that workers receive its jobs regardless of their build
     Delete(Target),
 }
@@ -54,6 +55,16 @@ pub struct Target {
     /// The rollout covers the kind or queue in every tenant
     #[arg(long)]
     all_tenants: bool,
+}
+
+/// Identifies the rollout to promote or roll back.
+#[derive(Args, Debug)]
+pub struct Decision {
+    #[command(flatten)]
+    target: Target,
+    /// Fail unless the rollout has this build id
+    #[arg(long)]
+    build: Option<String>,
 }
 
 /// The settings of a rollout.
@@ -106,15 +117,42 @@ impl Settings {
     }
 }
 
+impl Decision {
+    /// Returns the target, after checking that its rollout has the build that `--build` names.
+    async fn checked_target(self, run: &Run, verb: &str) -> Result<RolloutTarget, Failure> {
+        let target = RolloutTarget::from(self.target);
+        let Some(build) = self.build else { return Ok(target) };
+        let found = list(run).await?;
+        let current = found.iter().find(|rollout| rollout.target.as_ref() == Some(&target));
+        match current {
+            Some(rollout) if rollout.build != build => {
+                let message = format!(
+                    "--build is {build}, but the rollout for {} has the build {}",
+                    rollouts::target(&target),
+                    rollout.build
+                );
+                Err(Failure::local(format!("{verb} the rollout"), message, exit::FAILED))
+            }
+            _ => Ok(target),
+        }
+    }
+}
+
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     let client = &run.client;
     let failed = |verb: &'static str| move |error| Failure::idempotent(format!("{verb} the rollout"), error);
+    let before = if matches!(verb, Verb::Start { .. } | Verb::Set { .. } | Verb::Promote(_)) {
+        // The list only provides warnings, so a failure to read it must not prevent the change.
+        list(run).await.unwrap_or_default()
+    } else {
+        Vec::new()
+    };
     let rollout = match verb {
         Verb::Start { build, settings } => set(run, "start", settings.into_request(build)).await?,
         Verb::Set { build, settings } => set(run, "change", settings.into_request(build.unwrap_or_default())).await?,
-        Verb::Promote(target) => {
+        Verb::Promote(decision) => {
             let request = proto::PromoteRolloutRequest {
-                target: Some(target.into()),
+                target: Some(decision.checked_target(run, "promote").await?),
             };
             client
                 .promote_rollout(request)
@@ -122,9 +160,9 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 .map_err(failed("promote"))?
                 .rollout
         }
-        Verb::Rollback(target) => {
+        Verb::Rollback(decision) => {
             let request = proto::RollBackRolloutRequest {
-                target: Some(target.into()),
+                target: Some(decision.checked_target(run, "roll back").await?),
             };
             client
                 .roll_back_rollout(request)
@@ -144,10 +182,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             return Ok(());
         }
         Verb::List => {
-            let found = client.list_rollouts(proto::ListRolloutsRequest::default()).await;
-            let found = found
-                .map_err(|error| Failure::new("list the rollouts", error))?
-                .rollouts;
+            let found = list(run).await?;
             let rows = found.iter().flat_map(rollouts::rows).collect();
             run.output.rows(
                 found.iter().map(rollouts::json).collect::<Value>(),
@@ -161,10 +196,21 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         }
     };
     let rollout = rollout.unwrap_or_default();
-    run.output
-        .rows(rollouts::json(&rollout), &rollouts::HEADINGS, rollouts::rows(&rollout));
+    let warnings = rollout_warnings::after_change(&rollout, &before);
+    let mut value = rollouts::json(&rollout);
+    value["warnings"] = json!(warnings);
+    run.output.rows(value, &rollouts::HEADINGS, rollouts::rows(&rollout));
+    for warning in &warnings {
+        run.output.remark(&format!("warning: {warning}"));
+    }
     warn(run, &rollout);
     Ok(())
+}
+
+async fn list(run: &Run) -> Result<Vec<Rollout>, Failure> {
+    let response = run.client.list_rollouts(proto::ListRolloutsRequest::default()).await;
+    let response = response.map_err(|error| Failure::new("list the rollouts", error))?;
+    Ok(response.rollouts)
 }
 
 async fn set(run: &Run, verb: &str, request: SetRolloutRequest) -> Result<Option<Rollout>, Failure> {

@@ -9,6 +9,7 @@ pub(crate) mod jobs;
 pub(crate) mod kinds;
 pub(crate) mod limits;
 pub(crate) mod queues;
+pub(crate) mod rollout_warnings;
 pub(crate) mod rollouts;
 pub(crate) mod routing;
 pub(crate) mod schedules;
