@@ -153,6 +153,21 @@ async fn unroutable_jobs_start_one_worker_and_the_pool_grows_only_if_it_accepts_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn jobs_that_need_more_slots_than_a_worker_has_start_no_workers() {
+    let pool = Pool::trained(STEP).await;
+    pool.enqueue(90, json!({ "slots": 2 })).await;
+    assert_eq!(pool.advice().await, 0);
+    let rpc = "MonitoringService/GetScalingAdvice";
+    let large_enough = pool
+        .node
+        .call(rpc, json!({ "kind": "mail", "slotsPerWorker": 2 }))
+        .await;
+    assert!(number(&large_enough["workers"]) >= 60, "{large_enough}");
+    let unknown_size = pool.node.call(rpc, json!({ "kind": "mail" })).await;
+    assert_eq!(number(&unknown_size["workers"]), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_of_a_rolled_back_build_does_not_keep_the_pool_at_zero() {
     let mut pool = Pool::trained(STEP).await;
     let target = json!({ "kind": "mail" });

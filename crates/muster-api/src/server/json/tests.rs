@@ -357,6 +357,16 @@ async fn query_string_accepts_scalar_fields() {
 }
 
 #[tokio::test]
+async fn negative_number_in_query_string_is_rejected_with_its_field_and_value() {
+    let (_, _, reason, message) = expect_error(get("/muster.v1.JobService/ListJobs?pageSize=-1")).await;
+    assert_eq!(reason, "REQUEST_UNREADABLE");
+    assert!(
+        message.contains(r#"pageSize is "-1"; expected a whole number"#),
+        "{message}"
+    );
+}
+
+#[tokio::test]
 async fn request_may_have_bom_and_crlf() {
     expect_ok(post("GetJob", "\u{feff}{\r\n\"id\": \"text\"}\r\n")).await;
 }

@@ -121,7 +121,7 @@ impl Api {
         self.visit_lanes(None, deadline, |lane| lanes.push(lane)).await?;
         lanes.retain(|lane| live_jobs(lane) > 0);
         let demands = self
-            .demands(&Selection::default(), lanes.clone(), TARGET_DEFAULT, deadline)
+            .demands(&Selection::default(), lanes.clone(), TARGET_DEFAULT, 0, deadline)
             .await?;
         let firing = self.firing_rules().await;
 

@@ -48,6 +48,8 @@ pub(super) struct Observations {
     pub(super) worker_slots: BTreeMap<SeriesKey, u32>,
     /// The current time on the cluster's clock, against which the waits of jobs are measured.
     pub(super) clock: Timestamp,
+    /// The slots per worker that the caller specified, or 0 if it did not.
+    pub(super) given_slots: u32,
 }
 
 /// Whether adding workers would start the jobs of a lane (a tenant's jobs with the same routing and limits).
@@ -56,7 +58,8 @@ pub(super) enum Prospect {
     Startable,
     /// A pause or a limit prevents all of these jobs from starting, so more workers would not help.
     Stopped,
-    /// Workers for the jobs' queue and kind are connected, but none of them accepts these jobs.
+    /// Workers for the jobs' queue and kind are connected, but none of them accepts these jobs, or a new worker would
+    /// have too few slots for them.
     Unroutable,
     /// Only starting a worker can show whether the scaled pool accepts the jobs. Either no worker for their queue and
     /// kind is connected, or a rollout excludes the connected workers, which may belong to another pool.
@@ -120,11 +123,13 @@ impl Observations {
             Prospect::Stopped
         } else if lane.served || lane.available == 0 {
             Prospect::Startable
+        } else if self.given_slots != 0 && lane.slots > self.given_slots {
+            Prospect::Unroutable
         } else if lane.awaits_build {
             Prospect::Unproven
         } else if self.worker_slots.contains_key(&series_of(&lane)) {
             Prospect::Unroutable
-        } else if lane.requires_labels || wait > STARTUP_MAX {
+        } else if lane.requires_labels || lane.slots > self.given_slots.max(1) || wait > STARTUP_MAX {
             Prospect::Unproven
         } else {
             Prospect::Startable

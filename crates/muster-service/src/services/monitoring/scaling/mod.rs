@@ -53,17 +53,20 @@ impl Api {
             }
         };
         self.visit_lanes(selection.tenant, caller.deadline, keep).await?;
-        let demands = self.demands(&selection, lanes, target, caller.deadline).await?;
+        let demands = self
+            .demands(&selection, lanes, target, given_slots, caller.deadline)
+            .await?;
         Ok(advise(&demands, target, given_slots))
     }
 
     /// Gathers the inputs to scaling advice, such as arrival rates and slow attempts, for the selected jobs. `lanes`
-    /// has their current counts.
+    /// has their current counts. `given_slots` is the number of slots per worker, or 0 if it is unknown.
     pub(super) async fn demands(
         &self,
         selection: &Selection,
         mut lanes: Vec<LaneLoad>,
         target: Millis,
+        given_slots: u32,
         deadline: Instant,
     ) -> Result<Vec<Demand>, Error> {
         lanes.retain(|lane| lane.available + lane.running > 0);
@@ -75,6 +78,7 @@ impl Api {
             worker_slots,
             slow: BTreeMap::new(),
             clock,
+            given_slots,
         };
         if lanes.iter().any(|lane| lane.running > 0) {
             observations.slow = self
