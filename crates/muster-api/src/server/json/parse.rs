@@ -18,8 +18,8 @@ pub(super) fn parse(kind: &MessageDescriptor, text: &str) -> Result<DynamicMessa
     })
 }
 
-/// Returns a validation error that describes the expected format, if the invalid field at `path` is an enum, duration
-/// or timestamp.
+/// Returns a validation error that describes the expected format, if the invalid field at `path` is an enum, duration,
+/// timestamp or unsigned 32-bit integer that was given as a string.
 fn violation(message: &MessageDescriptor, text: &str, path: &Path) -> Option<Violation> {
     let whole: Value = serde_json::from_str(text).ok()?;
     let (mut kind, mut value) = (Kind::Message(message.clone()), &whole);
@@ -49,6 +49,10 @@ fn expected_format(kind: &Kind) -> Option<(Reason, String)> {
         let names = kind.values().filter(|value| value.number() != 0);
         let names: Vec<String> = names.map(|value| value.name().to_owned()).collect();
         return Some((Reason::EnumInvalid, format!("one of {}", names.join(", "))));
+    }
+    if *kind == Kind::Uint32 {
+        let allowed = "a whole number that is not negative and fits in 32 bits";
+        return Some((Reason::RequestUnreadable, allowed.to_owned()));
     }
     let allowed = match kind.as_message()?.full_name() {
         "google.protobuf.Duration" => r#"a number of seconds, such as "300s" or "0.5s""#,
