@@ -152,3 +152,57 @@ async fn replay_command_fails_if_jobs_are_purged_before_replay() {
     let (ran, ()) = tokio::join!(command, purge);
     ran.assert_failure(&["4 of 5 counted job(s) left the history"]);
 }
+
+/// Replays the jobs of a kind that are in these states, and asserts that only the job `latest` runs again and that
+/// `superseded` jobs are reported as skipped.
+async fn assert_replays_only(node: &Node, kind: &str, states: &str, latest: &str, superseded: u64) {
+    let arguments = [
+        "job", "replay", "--kind", kind, "--state", states, "--yes", "-o", "json",
+    ];
+    let replay = muster(&arguments, &[("MUSTER_ADDRESS", node.0.as_str())]).await.json();
+    let ran = node.run(kind, None).await;
+    let originals: Vec<Value> = ran
+        .iter()
+        .map(|job| job["metadata"]["muster-replay-of"].clone())
+        .collect();
+    assert_eq!(originals, [json!(latest)], "{kind}: {replay}");
+    assert_eq!(replay["revived"], 1, "{kind}: {replay}");
+    assert_eq!(replay["skipped"][0]["reason"], "JOB_SUPERSEDED", "{kind}: {replay}");
+    assert_eq!(replay["skipped"][0]["jobs"], superseded, "{kind}: {replay}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bulk_replay_runs_only_the_newest_job_of_a_unique_key() {
+    let (_server, node) = start().await;
+    for (kind, ordering_key) in [("plain", ""), ("ordered", "account")] {
+        let job = json!({ "kind": kind, "orderingKey": ordering_key, "unique": { "key": "doc" } });
+        let mut ids: Vec<String> = Vec::new();
+        for _ in 0..3 {
+            ids.extend(node.enqueue([job.clone()]).await);
+            node.run(kind, None).await;
+        }
+        assert_replays_only(&node, kind, "succeeded", &ids[2], 2).await;
+
+        // A replay of the oldest job is enqueued last, but has the oldest payload.
+        node.call("ReplayService/ReplayJobs", json!({ "ids": [ids[0]] })).await;
+        node.run(kind, None).await;
+        assert_replays_only(&node, kind, "succeeded", &ids[2], 4).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bulk_replay_runs_only_the_latest_matching_run_of_a_job() {
+    let (_server, node) = start().await;
+    for (kind, ordering_key) in [("plain", ""), ("ordered", "account")] {
+        let job = json!({ "kind": kind, "orderingKey": ordering_key, "maxAttempts": 1 });
+        let mut runs = node.enqueue([job]).await;
+        for _ in 0..2 {
+            node.run(kind, Some("Broken")).await;
+            let redriven = node.call("JobService/RedriveJob", json!({ "id": runs.last() })).await;
+            runs.push(redriven["job"]["id"].as_str().unwrap().to_owned());
+        }
+        node.run(kind, None).await;
+        assert_replays_only(&node, kind, "dead,succeeded", &runs[2], 2).await;
+        assert_replays_only(&node, kind, "dead", &runs[1], 1).await;
+    }
+}

@@ -71,7 +71,7 @@ pub struct RedriveRow {
     pub begun_at: Timestamp,
     /// The redrive's cursor: the last job that it visited in the history. Jobs without an ordering key are visited
     /// first, newest first. The others follow in their original order; for them `ended_index` is 0 and `sequence` is
-    /// [`crate::JobRow::first_sequence`].
+    /// [`crate::JobRow::first_sequence`]. A replay treats jobs with a unique key like those with an ordering key.
     pub seen: Seen,
     /// The number of jobs that have been redriven.
     pub revived: u64,

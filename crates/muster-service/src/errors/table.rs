@@ -177,6 +177,11 @@ errors! {
              on its own, without the results of its parents"
         ) facts(job = job, workflow = workflow);
     }
+    JobSuperseded "JOB_SUPERSEDED" FailedPrecondition {
+        JobSuperseded { job: JobId, by: JobId } =>
+            ("the filter also matches job {by}, which is a later run of job {job} or a newer job with its unique key")
+            facts(job = job, by = by);
+    }
     JobNotWaiting "JOB_NOT_WAITING" FailedPrecondition {
         JobNotWaiting { job: JobId, state: JobState } =>
             ("job {job} is {}; only a waiting job can be started early", state_name(*state));

@@ -27,7 +27,7 @@ pub struct ReplayArgs {
     /// Maximum replay rate, e.g. 50/s or 600/m [default: unlimited]
     #[arg(long, value_parser = parse::rate, conflicts_with = "ids")]
     rate: Option<RateLimit>,
-    /// Replay at most this many: the newest jobs without an ordering key, then the earliest with one
+    /// Replay at most this many: the newest jobs without an ordering or unique key, then the earliest with one
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..), conflicts_with = "ids")]
     limit: Option<u64>,
     /// Only count the matching jobs
@@ -125,7 +125,7 @@ pub(super) async fn run(run: &Run, args: ReplayArgs) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!(
-        "{} of {} counted job(s) left the history before their turn, or were earlier runs of a job with an ordering key; \
+        "{} of {} counted job(s) left the history before their turn; \
          if their retention ended, use a higher --rate or a longer retention",
         human::count(missing),
         human::count(jobs)

@@ -4,6 +4,7 @@
 //! Its position is replicated, so that the next leader continues from there.
 
 mod order;
+mod superseded;
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use muster_core::{
 use muster_raft::{ProposeError, blocking};
 use tokio::time::{Instant, Sleep};
 
-use self::order::{Page, Sorting};
+use self::order::{Candidate, Page, Sorting};
 use super::runner::LeaderTask;
 use crate::api::Api;
 use crate::errors::Reason;
@@ -124,16 +125,18 @@ impl Api {
         // Read the applied index before searching the history. The state machine itself checks the jobs that finish
         // after that index.
         let searched = self.raft().read(|core| core.meta().applied);
+        // This rule moves jobs to the second pass, where a leader that runs release 0.3 would not look for them.
+        let newest_only = what.replay && self.has(Feature::ReplayIsolation);
         let (store, redrive, mut taken) = (self.history().clone(), row.clone(), std::mem::take(sorting));
         let read = blocking(move || {
-            let mut page = taken.page(&store, &redrive, most as usize)?;
+            let mut page = taken.page(&store, &redrive, most as usize, newest_only)?;
             if let Some(page) = &mut page {
                 // Skip jobs whose new job already exists. Replays do not mark their originals, and neither did the
                 // redrives of release 0.1.
                 let mut jobs = Vec::with_capacity(page.jobs.len());
-                for (position, job) in page.jobs.drain(..) {
-                    if store.known_job(redrive.what.new_id(job.spec.id))?.is_none() {
-                        jobs.push((position, job));
+                for candidate in page.jobs.drain(..) {
+                    if store.known_job(redrive.what.new_id(candidate.job.spec.id))?.is_none() {
+                        jobs.push(candidate);
                     }
                 }
                 page.jobs = jobs;
@@ -181,7 +184,24 @@ impl Api {
         let (level, mut generator) = (self.raft().read(Core::level), IdGenerator::new());
         let (mut visits, mut bytes) = (Vec::<Visit>::new(), 0);
         let mut rounds: HashMap<(Name, Name), usize> = HashMap::new();
-        for (position, job) in page.jobs {
+        for Candidate {
+            position,
+            job,
+            superseded_by,
+        } in page.jobs
+        {
+            // A superseded job never starts a new part, because it can share its position with the previous job.
+            if let Some(by) = superseded_by {
+                let job = job.spec.id;
+                visits.push(Visit {
+                    position,
+                    job,
+                    round: 0,
+                    spec: None,
+                    skipped: Some(Error::JobSuperseded { job, by }),
+                });
+                continue;
+            }
             let id = row.what.new_id(job.spec.id);
             let spec = if row.what.replay {
                 job.replayed(id, generator.seed(), searched, level)

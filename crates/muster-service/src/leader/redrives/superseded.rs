@@ -1,0 +1,67 @@
+//! Finds the jobs that a bulk replay skips because it also matches a more recent job: a later run of the same job, or a
+//! newer job with the same unique key.
+//!
+//! The result depends only on the history and the filter, so a new leader reaches the same result.
+
+use std::collections::HashMap;
+
+use muster_core::{JobFilter, JobId, JobRow, Name};
+use muster_store::StateStore;
+
+/// A unique key with its scope within a tenant: the job kind and the key.
+pub(super) type Key = (Name, Name);
+
+/// Orders the jobs of a unique key from oldest to newest. Replays carry old payloads, so they precede all other jobs.
+type Recency = (bool, u64);
+
+pub(super) fn key_of(job: &JobRow) -> Option<Key> {
+    Some((job.spec.kind.clone(), job.spec.unique()?.key.clone()))
+}
+
+/// The newest job found so far for each of a fixed set of unique keys.
+#[derive(Default)]
+pub(super) struct Newest(HashMap<Key, Option<(Recency, JobId)>>);
+
+impl Newest {
+    pub(super) fn new(keys: impl Iterator<Item = Key>) -> Self {
+        Self(keys.map(|key| (key, None)).collect())
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Records `job` if it is the newest so far of one of the keys. Of two runs with the same position in an ordering
+    /// key, the first that is found is kept, because the history lists the latest run first.
+    pub(super) fn observe(&mut self, job: &JobRow) {
+        let recency: Recency = (!job.spec.is_replay(), job.first_sequence());
+        if let Some(key) = key_of(job)
+            && let Some(newest) = self.0.get_mut(&key)
+            && newest.is_none_or(|(other, _)| other < recency)
+        {
+            *newest = Some((recency, job.spec.id));
+        }
+    }
+
+    /// Returns the newest job with the unique key of `job`, which can be `job` itself.
+    pub(super) fn with_key_of(&self, job: &JobRow) -> Option<JobId> {
+        self.0.get(&key_of(job)?)?.map(|(_, id)| id)
+    }
+}
+
+/// Follows the redrives of `job`, and returns the first that matches `filter`. Blocks on the disk.
+pub(super) fn later_run(store: &StateStore, filter: &JobFilter, job: &JobRow) -> muster_store::Result<Option<JobId>> {
+    let (mut previous, mut next) = (job.spec.id, job.redriven_as);
+    while let Some(id) = next {
+        // The id of a deleted redrive may have been reused for an unrelated job.
+        let Some(run) = store.history_job(id)?.filter(|run| run.redriven_from == Some(previous)) else {
+            break;
+        };
+        if filter.fits_ended(&run) {
+            return Ok(Some(id));
+        }
+        // Reused ids can also form a cycle, which can only lead back to the first job.
+        (previous, next) = (id, run.redriven_as.filter(|next| *next != job.spec.id));
+    }
+    Ok(None)
+}
