@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use muster_core::{Command, Core, DeadCommand, Feature, JobId, JobRow, JobState, LogIndex, Redrive, RedriveId, Reply};
 use muster_proto::v1;
 
-use super::redrives::name;
+use super::redrives::{name, paced};
 use crate::admission::pending::count_accepted;
 use crate::admission::search::unless_stale;
 use crate::api::{Api, unexpected};
@@ -36,11 +36,7 @@ impl Api {
             id,
             tenant: caller.tenant.clone(),
             jobs,
-            rate: request
-                .rate
-                .as_ref()
-                .map(|rate| validate::rate_limit("rate", rate))
-                .transpose()?,
+            rate: request.rate.as_ref().map(paced).transpose()?,
             limit: request.limit,
             payload: None,
             replay: true,
