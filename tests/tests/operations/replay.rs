@@ -231,3 +231,17 @@ async fn bulk_replays_and_redrives_start_with_one_second_of_their_rate() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn redrive_command_reports_the_quota_that_it_waits_for() {
+    let (_server, node) = start().await;
+    node.enqueue(vec![json!({ "kind": "post", "maxAttempts": 1 }); 2]).await;
+    node.run("post", Some("Broken")).await;
+    let environment = [("MUSTER_ADDRESS", node.0.as_str())];
+    muster(&["tenant", "set", "default", "--jobs-max", "1"], &environment)
+        .await
+        .assert_success();
+    muster(&["job", "redrive", "--kind", "post", "--timeout", "3s"], &environment)
+        .await
+        .assert_failure(&["is waiting: ", "quota"]);
+}

@@ -80,6 +80,8 @@ pub struct Redrive {
 
 /// The interval at which the status of a redrive is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
+/// The minimum interval between two reports of the reason why a redrive is blocked.
+const BLOCKED_REPORT_INTERVAL: Duration = Duration::from_mins(1);
 
 const REDRIVES: [&str; 7] = [
     "ID",
@@ -180,7 +182,8 @@ async fn redrive(run: &Run, args: Redrive) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Waits until a redrive has finished, or has been blocked without progress for `blocked_max`.
+/// Waits until a redrive has finished, or has been blocked without progress for `blocked_max`. Reports the reason
+/// while it is blocked.
 pub(super) async fn follow(run: &Run, id: &str, blocked_max: Duration) -> Result<RedriveInfo, Failure> {
     // The bar is drawn on standard error, and only if that is a terminal.
     let bar = ProgressBar::no_length().with_finish(indicatif::ProgressFinish::AndClear);
@@ -188,8 +191,15 @@ pub(super) async fn follow(run: &Run, id: &str, blocked_max: Duration) -> Result
         bar.set_style(style);
     }
     let (mut revived, mut progressed) = (0, Instant::now());
+    let mut reported: Option<Instant> = None;
     loop {
         let redrive = find(run, id).await?;
+        let is_blocked = redrive.ended_at.is_none() && !redrive.waits.is_empty();
+        if is_blocked && reported.is_none_or(|at| at.elapsed() >= BLOCKED_REPORT_INTERVAL) {
+            let noun = if redrive.replay { "replay" } else { "redrive" };
+            bar.suspend(|| run.output.remark(&format!("{noun} {id} is waiting: {}", redrive.waits)));
+            reported = Some(Instant::now());
+        }
         if redrive.waits.is_empty() || redrive.revived != revived {
             (revived, progressed) = (redrive.revived, Instant::now());
         }
