@@ -116,3 +116,31 @@ async fn batch_retry_does_not_count_the_jobs_of_a_cancelled_nested_batch() {
     let retried = node.call("BatchService/RetryBatch", json!({ "id": outer })).await;
     assert_eq!(number(&retried["jobs"]), 0);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batch_reports_an_obstacle_after_a_redrive_with_a_new_id() {
+    let (_server, node) = start().await;
+    let (batch, job) = open_batch_with_dead_job(&node, json!({})).await;
+    node.call("BatchService/SealBatch", json!({ "id": batch })).await;
+    let request = json!({ "id": job, "newId": "01900000-0000-7000-8000-000000000001" });
+    node.call("JobService/RedriveJob", request).await;
+    let environment = [("MUSTER_ADDRESS", node.0.as_str())];
+    for verb in ["get", "retry"] {
+        let arguments = ["batch", verb, batch.as_str().unwrap()];
+        let text = muster(&arguments, &environment).await.assert_success().stdout;
+        assert!(
+            text.contains("already redriven") && !text.contains("muster batch retry"),
+            "{verb}: {text}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn workflow_can_be_retried_after_a_redrive_with_a_new_id() {
+    let (_server, node) = start().await;
+    let workflow = run_workflow(&node, json!([step("a")])).await;
+    let dead = node.run("a", Some("Broken")).await[0]["id"].take();
+    let request = json!({ "id": dead, "newId": "01900000-0000-7000-8000-000000000001" });
+    node.call("JobService/RedriveJob", request).await;
+    assert_workflow_retries(&node, &workflow, 1).await;
+}

@@ -169,13 +169,19 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Retry { id } => {
             let jobs = client.retry_batch(id).await;
             let jobs = jobs.map_err(|error| Failure::new(format!("retry batch {id}"), error).if_unknown(RETRY_HINT))?;
-            run.output.text(
-                json!({ "id": id, "jobs": jobs }),
-                &format!(
+            let obstacle = if jobs == 0 {
+                client.batch_retry_obstacle(id).await.unwrap_or_default()
+            } else {
+                None
+            };
+            let text = match obstacle {
+                Some(obstacle) => format!("failed jobs being redriven: 0; the batch cannot be retried: {obstacle}"),
+                None => format!(
                     "failed jobs being redriven: {}; see `muster dead redrives` for the result",
                     human::count(jobs)
                 ),
-            );
+            };
+            run.output.text(json!({ "id": id, "jobs": jobs }), &text);
         }
     }
     Ok(())
