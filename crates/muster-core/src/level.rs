@@ -218,6 +218,8 @@ features! {
         /// A firing alert records the destinations that it notified when its rule's destinations change, so that they
         /// receive its resolution.
         AlertsRememberDestinations,
+        /// The system tenant's jobs, which deliver alert webhooks, are subject only to limit rules that name that tenant.
+        SystemTenantExemptFromLimits,
         /// Alert rules for expired jobs and blocked ordering keys, and a minimum duration for any rule.
         ExtendedAlertRules,
         /// Statistics also count the outcomes of alert notifications separately, so that alert rules can monitor the

@@ -262,9 +262,13 @@ impl Core {
         if self.dispatch.rule_set().len() == 0 || (limits.cost == 1 && limits.keys.iter().all(|key| key.cost == 1)) {
             return Ok(());
         }
-        let tenant = &self.tenants[tenant].row.name;
+        let (owner, tenant) = (tenant, &self.tenants[tenant].row.name);
         let check = |level: LimitLevel, tenant: &str, name: &str, field: &str, cost: u32| {
-            let rule = self.dispatch.rule_set().of(level, tenant, name).next();
+            let rule = self
+                .dispatch
+                .rule_set()
+                .of(level, tenant, name)
+                .find(|rule| self.rule_applies_to(rule, owner));
             match rule.and_then(|rule| rule.rate) {
                 Some(rate) if cost > rate.burst => {
                     let allowed = worded!(

@@ -69,6 +69,9 @@ impl Core {
         if activates(Feature::SafeRollouts) {
             self.upgrade_rollouts();
         }
+        if activates(Feature::SystemTenantExemptFromLimits) {
+            self.exempt_system_tenant();
+        }
         self.effects.note(Effect::LevelSet, u64::from(level), 0);
         Ok(Reply::Done)
     }

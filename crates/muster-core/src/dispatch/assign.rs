@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::fair::slot_time;
-use super::gates::CLUSTER;
 use super::lane::LaneState;
 use crate::collections::refs::{ClassRef, JobRef, LaneRef, SessionRef, TenantRef};
 use crate::core::Core;
@@ -56,7 +55,7 @@ impl Core {
         }
         loop {
             self.recheck_gather(class);
-            if !self.is_assignable(class) || (self.dispatch.gates.may_refuse() && self.is_closed(CLUSTER)) {
+            if !self.is_assignable(class) || self.is_stopped_by_cluster_limit(class) {
                 return false;
             }
             let gathers = self.dispatch.classes[class].gather;
@@ -110,7 +109,7 @@ impl Core {
     /// from selection. A lane is parked once each time its gate (limiter) closes.
     fn next_of(&mut self, class: ClassRef, slots: u64) -> Option<(TenantRef, LaneRef)> {
         loop {
-            if self.dispatch.gates.may_refuse() && self.is_closed(CLUSTER) {
+            if self.is_stopped_by_cluster_limit(class) {
                 return None;
             }
             let tenant = self.dispatch.classes[class].next_tenant(slots)?;
@@ -136,7 +135,7 @@ impl Core {
         };
         self.shut(gate, at, self.jobs[job].spec.id);
         // Cluster and tenant limits need no parking: a closed tenant gate removes the tenant from all classes, and a
-        // closed cluster gate stops all assignment.
+        // closed cluster gate stops assignment to every class that could select this lane.
         if !matches!(
             self.dispatch.gates[gate].key.level,
             LimitLevel::Cluster | LimitLevel::Tenant

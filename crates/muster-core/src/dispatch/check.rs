@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::class::{Gather, TenantRank};
-use super::gates::CLUSTER;
 use super::lane::LaneState;
 use super::route::matches;
 use crate::check::{holds, same};
@@ -199,9 +198,10 @@ impl Core {
             )?;
             let hot = self.dispatch.pending.contains(&number);
             same("a class's mark", class.pending, hot)?;
-            holds(!self.is_assignable(number) || hot || self.is_closed(CLUSTER), || {
-                "a class with work and capacity is not listed".to_owned()
-            })?;
+            holds(
+                !self.is_assignable(number) || hot || self.is_stopped_by_cluster_limit(number),
+                || "a class with work and capacity is not listed".to_owned(),
+            )?;
         }
         let known: usize = self.tenants.values().map(|tenant| tenant.places.len()).sum();
         same(

@@ -4,7 +4,6 @@
 //! A lane with an available job is either *ready* for the classes that serve it or *parked* at a gate, the limiter that
 //! blocks it (`gates/`). A tenant is runnable for a class while it has a ready lane there and its own gate is open.
 
-use super::gates::CLUSTER;
 use super::lane::{LaneState, Turn};
 use crate::collections::refs::{ClassRef, GateRef, LaneRef, TenantRef};
 use crate::collections::small_map::SmallMap;
@@ -177,7 +176,10 @@ impl Core {
 
     /// Queues a class of workers for the next round of job assignment, if it may have a job to start.
     pub(super) fn mark_pending(&mut self, number: ClassRef) {
-        if !self.dispatch.classes[number].pending && self.is_assignable(number) && !self.is_closed(CLUSTER) {
+        if !self.dispatch.classes[number].pending
+            && self.is_assignable(number)
+            && !self.is_stopped_by_cluster_limit(number)
+        {
             self.dispatch.classes[number].pending = true;
             self.dispatch.pending.push(number);
         }

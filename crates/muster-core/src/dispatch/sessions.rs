@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::class::Class;
-use super::gates::CLUSTER;
 use super::lane::LaneState;
 use crate::collections::refs::{ClassRef, JobRef, LaneRef, SessionRef};
 use crate::core::Core;
@@ -61,7 +60,7 @@ impl Core {
     pub(crate) fn startable(&self, class: ClassRef, slots: u32) -> u64 {
         const LANES_MAX: usize = 128;
         let tenant = self.dispatch.classes[class].next_tenant(slots.into());
-        let Some(tenant) = tenant.filter(|_| !self.is_closed(CLUSTER)) else {
+        let Some(tenant) = tenant.filter(|_| !self.is_stopped_by_cluster_limit(class)) else {
             return 0;
         };
         let places = self.tenants[tenant].places.iter();

@@ -139,7 +139,7 @@ impl Core {
     fn gate_covers(&self, lane: &Lane, key: &GateKey) -> bool {
         let tenant = &self.tenants[lane.tenant];
         let named = match key.level {
-            LimitLevel::Cluster => return true,
+            LimitLevel::Cluster => return !self.is_exempt(lane.tenant),
             LimitLevel::Tenant => true,
             LimitLevel::Queue => self.queues[lane.queue].name == key.name,
             LimitLevel::Kind => tenant.kinds[lane.kind].name == key.name,
@@ -163,7 +163,14 @@ impl Core {
                 .collect()
         };
         let lanes = match gate.key.level {
-            LimitLevel::Cluster => with_turns(&mut self.dispatch.lanes().iter().map(|(lane, _)| lane)),
+            LimitLevel::Cluster => {
+                let covered = self
+                    .dispatch
+                    .lanes()
+                    .iter()
+                    .filter(|(_, lane)| !self.is_exempt(lane.tenant));
+                with_turns(&mut covered.map(|(lane, _)| lane))
+            }
             LimitLevel::Tenant => {
                 let queues = self.tenants[gate.key.tenant].queues.values();
                 with_turns(&mut queues.flat_map(|queue| self.queues[*queue].lanes.iter().copied()))

@@ -21,6 +21,7 @@ mod sessions;
 mod settings;
 mod shares;
 mod slots;
+mod system_limits;
 mod views;
 
 use crate::testing::*;

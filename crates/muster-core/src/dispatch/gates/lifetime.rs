@@ -143,7 +143,8 @@ impl Core {
             LimitLevel::Cluster => "",
             _ => &self.tenants[key.tenant].row.name,
         };
-        self.dispatch.rule_set.of(key.level, tenant, &key.name)
+        let rules = self.dispatch.rule_set.of(key.level, tenant, &key.name);
+        rules.filter(move |rule| self.rule_applies_to(rule, key.tenant))
     }
 
     /// Returns the rate and concurrency limit of the most specific rule that matches a limiter's key.

@@ -14,6 +14,7 @@
 
 mod check;
 mod close;
+mod exemption;
 mod gate;
 mod lifetime;
 mod park;

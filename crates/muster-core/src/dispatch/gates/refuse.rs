@@ -46,7 +46,10 @@ impl Core {
     /// Returns the number of running jobs that a limiter covers.
     pub(crate) fn running_at(&self, gate: &Gate) -> u64 {
         match gate.key.level {
-            LimitLevel::Cluster => self.live.running,
+            LimitLevel::Cluster => self
+                .live
+                .running
+                .saturating_sub(self.exempt_tenant().map_or(0, |tenant| tenant.live.running)),
             LimitLevel::Tenant => self.tenants[gate.key.tenant].live.running,
             LimitLevel::Queue => self
                 .queues
@@ -60,7 +63,10 @@ impl Core {
     /// Returns the number of available jobs that a limiter covers.
     pub(crate) fn waiting_at(&self, gate: &Gate) -> u64 {
         match gate.key.level {
-            LimitLevel::Cluster => self.live.available,
+            LimitLevel::Cluster => self
+                .live
+                .available
+                .saturating_sub(self.exempt_tenant().map_or(0, |tenant| tenant.live.available)),
             LimitLevel::Tenant => self.tenants[gate.key.tenant].live.available,
             LimitLevel::Queue => self
                 .queues
@@ -90,7 +96,7 @@ impl Core {
                 Some(0) => self.tenants[lane.tenant].kinds[lane.kind].gate,
                 Some(1) => self.queues[lane.queue].gate,
                 Some(2) => self.tenants[lane.tenant].gate,
-                Some(3) => Some(CLUSTER),
+                Some(3) => (!self.is_exempt(lane.tenant)).then_some(CLUSTER),
                 Some(_) => return None,
             };
             if let Some(gate) = gate {
