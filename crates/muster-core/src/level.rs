@@ -220,6 +220,9 @@ features! {
         AlertsRememberDestinations,
         /// The system tenant's jobs, which deliver alert webhooks, are subject only to limit rules that name that tenant.
         SystemTenantExemptFromLimits,
+        /// The node that delivers an alert notification formats it and checks that its tenant may use the webhook, so the
+        /// leader enqueues notifications even for webhooks that it does not define.
+        WebhooksCheckedOnDelivery,
         /// Alert rules for expired jobs and blocked ordering keys, and a minimum duration for any rule.
         ExtendedAlertRules,
         /// Statistics also count the outcomes of alert notifications separately, so that alert rules can monitor the

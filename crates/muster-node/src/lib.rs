@@ -54,8 +54,8 @@ pub use error::Error;
 pub use feed::{FollowedJob, JobChanges, JobFeed};
 pub use hub::NodeHub;
 pub use local::{
-    EmbeddedWorker, HandlerError, HandlerRegistry, HttpWorkerOptions, JobContext, Secret, WebhookBody, WebhookOptions,
-    signature,
+    EmbeddedWorker, HandlerError, HandlerRegistry, HttpWorkerOptions, JobContext, Secret, WebhookBody, WebhookDelivery,
+    WebhookOptions, signature, slack_message,
 };
 pub use node::Node;
 pub use options::{CheckpointOptions, NodeOptions, RestartOptions};

@@ -51,7 +51,7 @@ pub enum Verb {
         /// Rule name
         name: String,
     },
-    /// Send a test notification to each destination of a rule, print the ids of the notification jobs, and fail if a webhook rejects it
+    /// Send a test notification to each destination of a rule, print the ids of the notification jobs, and fail unless every webhook accepts it
     Test {
         /// Rule name
         name: String,
@@ -273,9 +273,15 @@ async fn check_min_duration(client: &Client, name: &str) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Fails if a webhook rejects a test notification. An unknown outcome is only reported, because the caller may lack the
-/// right to read the system tenant's jobs.
+/// Fails if no test notification was enqueued, or if a webhook does not accept one in time. An unknown outcome is only
+/// reported, because the caller may lack the right to read the system tenant's jobs.
 async fn check_deliveries(run: &Run, name: &str, ids: &[String]) -> Result<(), Failure> {
+    let action = format!("deliver the test of alert rule {name:?}");
+    if ids.is_empty() {
+        let message =
+            "no notification was enqueued, because the node's cluster.toml does not define the rule's webhooks";
+        return Err(Failure::not_applied(action, message));
+    }
     let limit = run.global.timeout.unwrap_or(DELIVERY_TIMEOUT);
     let ids: Vec<JobId> = ids.iter().filter_map(|id| id.parse().ok()).collect();
     let mut checks = Vec::new();
@@ -291,15 +297,15 @@ async fn check_deliveries(run: &Run, name: &str, ids: &[String]) -> Result<(), F
             Ok(Err(error)) => run
                 .output
                 .remark(&format!("the outcome of notification {id} is unknown: {error}")),
-            Err(_) => run
-                .output
-                .remark(&format!("notification {id} has not been delivered yet")),
+            Err(_) => errors.push(format!(
+                "notification {id} did not reach its webhook within {}; see `muster job explain {id} --tenant {SYSTEM_TENANT}`",
+                human::duration(limit)
+            )),
         }
     }
     if errors.is_empty() {
         return Ok(());
     }
-    let action = format!("deliver the test of alert rule {name:?}");
     Err(Failure::not_applied(action, errors.join("; ")))
 }
 

@@ -5,10 +5,18 @@ use std::sync::Arc;
 use crate::core::Core;
 use crate::jobs::job::JobRow;
 use crate::protocol::explain::Holder;
-use crate::protocol::ids::{JobId, SessionId, TenantId};
+use crate::protocol::ids::{JobId, Name, SessionId, TenantId};
 use crate::session::Session;
 
 impl Core {
+    /// Returns whether a connected worker has this label, given as a key and a value.
+    pub fn has_worker_with_label(&self, label: &(Name, Name)) -> bool {
+        self.dispatch
+            .classes()
+            .iter()
+            .any(|(_, class)| class.what.labels.contains(label))
+    }
+
     /// Returns the workers that have a stream and accept a live job.
     pub fn workers_accepting(&self, job: JobId) -> Vec<Holder> {
         let Some(number) = self.live_number(job) else {

@@ -15,6 +15,7 @@ use super::call::{Limit, call};
 use super::connections::Connections;
 use super::handler::{Handler, JobContext, WorkerDefinition, worker_class};
 use super::headers::headers;
+use super::notification::WebhookDelivery;
 use super::signature::{signature, webhook_id, webhook_key, webhook_signature};
 use crate::Error;
 use crate::options::above_zero;
@@ -73,9 +74,9 @@ pub struct HttpWorkerOptions {
     /// Additional labels of the worker, which jobs can require. Only the workers that deliver alert webhooks have them.
     #[serde(skip)]
     pub labels: Vec<(Name, Name)>,
-    /// Whether the URL must be omitted from errors, results and logs.
+    /// Set if the worker delivers an alert webhook. Its URL is then omitted from errors, results and logs.
     #[serde(skip)]
-    pub url_is_secret: bool,
+    pub webhook: Option<WebhookDelivery>,
 }
 
 fn default_concurrency() -> u32 {
@@ -189,7 +190,7 @@ impl HttpWorkerOptions {
 struct HttpHandler {
     client: Client,
     url: String,
-    url_is_secret: bool,
+    webhook: Option<WebhookDelivery>,
     secret: Secret,
     webhook_key: Vec<u8>,
     timeout: Duration,
@@ -212,7 +213,7 @@ impl HttpHandler {
         Ok(Self {
             client: client.build().map_err(|error| error.to_string())?,
             url: options.url.clone(),
-            url_is_secret: options.url_is_secret,
+            webhook: options.webhook.clone(),
             webhook_key: webhook_key(&options.secret.0),
             secret: options.secret.clone(),
             timeout: options.timeout,
@@ -245,7 +246,13 @@ fn redirects(allowed: bool, allow_private: bool) -> redirect::Policy {
 
 impl Handler for HttpHandler {
     fn run(&self, job: JobContext) -> BoxFuture<'static, AttemptOutcome> {
-        let body = job.job.payload.data.clone();
+        let mut body = job.job.payload.data.clone();
+        if let Some(webhook) = &self.webhook {
+            body = match webhook.body(body) {
+                Ok(body) => body,
+                Err(error) => return Box::pin(std::future::ready(AttemptOutcome::from(error))),
+            };
+        }
         let now = SystemTime::now();
         let seconds = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
         let left = job
@@ -266,7 +273,7 @@ impl Handler for HttpHandler {
             .header("webhook-id", id)
             .header("webhook-timestamp", seconds)
             .body(body);
-        let (connections, url_is_secret) = (Arc::clone(&self.connections), self.url_is_secret);
+        let (connections, url_is_secret) = (Arc::clone(&self.connections), self.webhook.is_some());
         Box::pin(async move {
             tokio::select! {
                 outcome = call(request, &job, &connections, &limit, url_is_secret) => outcome,

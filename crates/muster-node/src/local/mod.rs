@@ -7,6 +7,7 @@ mod connections;
 mod handler;
 mod headers;
 mod http;
+mod notification;
 mod outcome;
 mod signature;
 mod supervisor;
@@ -15,6 +16,7 @@ mod worker;
 
 pub use handler::{EmbeddedWorker, HandlerError, HandlerRegistry, JobContext};
 pub use http::{HttpWorkerOptions, Secret};
+pub use notification::{WebhookDelivery, slack_message};
 pub use signature::signature;
 pub use webhook::{WebhookBody, WebhookOptions};
 

@@ -7,6 +7,7 @@ use muster_core::{Name, SYSTEM_TENANT, is_name};
 use serde::Deserialize;
 
 use super::http::{HttpWorkerOptions, Secret};
+use super::notification::WebhookDelivery;
 use crate::Error;
 
 /// Maximum number of concurrent requests from one node to one webhook.
@@ -77,7 +78,10 @@ impl WebhookOptions {
             allow_redirects: false,
             build: None,
             labels: Vec::new(),
-            url_is_secret: true,
+            webhook: Some(WebhookDelivery {
+                format: self.format,
+                tenants: self.tenants.clone(),
+            }),
         }
     }
 

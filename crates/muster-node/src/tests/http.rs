@@ -129,7 +129,7 @@ pub(super) fn worker(url: String) -> HttpWorkerOptions {
         allow_redirects: false,
         build: None,
         labels: Vec::new(),
-        url_is_secret: false,
+        webhook: None,
     }
 }
 

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use muster_client::{Client, Enqueue, JobId, RawJob};
-use muster_tests::{Cluster, call_json};
+use muster_tests::{Cluster, call_json, eventually};
 use ring::hmac;
 use serde_json::json;
 
@@ -142,6 +142,34 @@ async fn alert_test_fails_if_a_webhook_rejects_the_notification() {
         let failed = cluster.muster(command).await.assert_failure(&[expected.as_str()]);
         assert_eq!((failed.code, failed.stdout.lines().count()), (Some(1), 2), "{failed:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_webhook_is_notified_while_any_node_defines_it() {
+    let receiver = Receiver::start(Behavior::Respond(200)).await;
+    let mut cluster = Cluster::start().await;
+    let follower = cluster.follower().await;
+    let webhook = table("chat", &receiver, "format = \"slack\"");
+    cluster.set_config(follower, &format!("{}\n{webhook}", cluster.config_of(follower)));
+    cluster.kill(follower);
+    cluster.start_node(follower);
+    eventually("the follower responds", LONG, || cluster.status(follower)).await;
+    cluster.agree().await;
+    let rule = json!({ "rule": { "name": "deep", "backlog": 0, "notify": [{ "webhook": "chat" }] } });
+    let response = call_json(&cluster.address(follower), "AlertService/SetAlertRule", rule).await;
+    assert_eq!(response, json!({}));
+
+    let client = cluster.client().await;
+    client
+        .enqueue_raw(RawJob::new("mail", ""), Enqueue::new())
+        .await
+        .unwrap();
+    let message = receiver.wait_for(1).await[0].json();
+    let text = message["text"].as_str().unwrap();
+    assert!(text.starts_with("[FIRING] deep (tenant default, since "), "{text}");
+
+    assert_eq!(cluster.terminate(follower).await, Some(0));
+    cluster.muster("alert test deep").await.assert_failure(&["webhook"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -251,7 +251,7 @@ impl Api {
                 subject: subject.clone(),
                 summary: (status == Status::Firing).then(|| summary.into()),
                 event: notice.event()?,
-                notifications: notice.jobs(self.webhooks(), 0)?,
+                notifications: notice.jobs(self, 0)?,
             })
         };
         let resolved: Vec<_> = row

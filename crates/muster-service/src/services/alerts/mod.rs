@@ -4,7 +4,7 @@ pub(crate) mod notify;
 mod rule;
 
 use muster_core::ranges::SPAN_MAX;
-use muster_core::{AlertAction, AlertCommand, AlertRow, Command, Name, Refusal};
+use muster_core::{AlertAction, AlertCommand, AlertDestination, AlertRow, Command, Feature, Name, Refusal};
 use muster_proto::v1;
 
 pub use self::notify::{ALERTS_QUEUE, WEBHOOK_LABEL, Webhook, WebhookFormat};
@@ -12,7 +12,7 @@ use self::notify::{Notice, Status};
 use crate::api::Api;
 use crate::bounds::NOTE_BYTES_MAX;
 use crate::caller::Caller;
-use crate::errors::Error;
+use crate::errors::{Error, Reason, Violation};
 use crate::validate;
 
 const LISTED_MAX: usize = 1_000;
@@ -21,6 +21,16 @@ impl Api {
     fn webhook_names(&self, tenant: &Name) -> Vec<Name> {
         let usable = self.webhooks().iter().filter(|webhook| webhook.serves(tenant));
         usable.map(|webhook| webhook.name.clone()).collect()
+    }
+
+    /// Returns whether a tenant's notification to a webhook can be delivered now, as far as this node can determine.
+    fn can_deliver(&self, tenant: &Name, name: &Name) -> bool {
+        if let Some(webhook) = self.webhooks().iter().find(|webhook| webhook.name == *name) {
+            return webhook.serves(tenant);
+        }
+        let label = (Name::from(WEBHOOK_LABEL), name.clone());
+        self.raft()
+            .read(|core| core.has(Feature::WebhooksCheckedOnDelivery) && core.has_worker_with_label(&label))
     }
 
     async fn change_alert_rule(&self, caller: Caller, name: &str, action: AlertAction) -> Result<(), Error> {
@@ -88,6 +98,15 @@ impl Api {
         if row.rule.notify.is_empty() {
             return Err(validate::required("notify", "a rule with at least one destination").into());
         }
+        for (position, destination) in row.rule.notify.iter().enumerate() {
+            if let AlertDestination::Webhook(webhook) = destination
+                && !self.can_deliver(&caller.tenant, webhook)
+            {
+                let field = format!("notify[{position}].webhook");
+                let allowed = "a webhook that cluster.toml defines for this tenant on a running node";
+                return Err(Violation::new(Reason::OutOfRange, field, validate::shown(webhook), allowed).into());
+            }
+        }
         let now = self.now();
         let notice = Notice {
             id: caller.request.0,
@@ -101,7 +120,7 @@ impl Api {
             at: now,
         };
         let applied = self.raft().read(|core| core.meta().applied);
-        let jobs = notice.jobs(self.webhooks(), applied)?;
+        let jobs = notice.jobs(self, applied)?;
         let job_ids = jobs.iter().map(|job| job.id.to_string()).collect();
         let command = |jobs| {
             Command::from(AlertCommand {

@@ -4,13 +4,15 @@
 //! block it, and its failures do not count in that tenant's statistics.
 
 use muster_core::{
-    ALERT_EVENTS, AlertCondition, AlertDestination, AlertGrouping, AlertRule, JobId, JobSpec, LogIndex, Millis, Name,
-    NewEvent, Origin, SYSTEM_TENANT, Timestamp, instant_text,
+    ALERT_EVENTS, AlertCondition, AlertDestination, AlertGrouping, AlertRule, Feature, JobId, JobSpec, LogIndex,
+    Millis, Name, NewEvent, Origin, SYSTEM_TENANT, Timestamp, instant_text,
 };
+use muster_node::slack_message;
 use muster_proto::v1;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::api::Api;
 use crate::convert;
 use crate::errors::Violation;
 use crate::validate::{self, Context};
@@ -129,20 +131,6 @@ impl Notice<'_> {
         })
     }
 
-    fn slack_body(&self) -> Value {
-        let (status, since) = (
-            self.status().to_uppercase(),
-            instant_text(self.since - self.since % 1_000),
-        );
-        let text = format!(
-            "[{status}] {} (tenant {}, since {since}): {}",
-            self.rule.name, self.tenant, self.summary
-        );
-        // Slack treats these three characters as markup for links and mentions.
-        let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-        json!({ "text": text, "mrkdwn": false, "unfurl_links": false })
-    }
-
     /// Builds and validates a notification job of `tenant` with `body` as its payload. `position` distinguishes its id
     /// from those of the other jobs for the same notification.
     fn spec(
@@ -194,9 +182,30 @@ impl Notice<'_> {
         ))
     }
 
-    /// Builds one notification job for each destination, skipping any webhook that the tenant may no
-    /// longer use.
-    pub(crate) fn jobs(&self, webhooks: &[Webhook], applied: LogIndex) -> Result<Vec<JobSpec>, Violation> {
+    /// Returns the payload of the job for a webhook, or `None` if the notification must be dropped.
+    ///
+    /// Nodes of release 0.3 send the payload unchanged and unchecked, so until the upgrade this node's configuration
+    /// must permit the webhook and determines its format.
+    fn webhook_payload(&self, api: &Api, name: &Name) -> Option<Value> {
+        if api.raft().read(|core| core.has(Feature::WebhooksCheckedOnDelivery)) {
+            return Some(self.body());
+        }
+        let Some(webhook) = api
+            .webhooks()
+            .iter()
+            .find(|webhook| webhook.name == *name && webhook.serves(self.tenant))
+        else {
+            tracing::warn!(tenant = %self.tenant, rule = %self.rule.name, webhook = %name, "an alert was not sent, because this node's configuration does not define its webhook");
+            return None;
+        };
+        Some(match webhook.format {
+            WebhookFormat::Json => self.body(),
+            WebhookFormat::Slack => slack_message(&self.body()),
+        })
+    }
+
+    /// Builds one notification job for each destination.
+    pub(crate) fn jobs(&self, api: &Api, applied: LogIndex) -> Result<Vec<JobSpec>, Violation> {
         let mut jobs = Vec::new();
         for (position, destination) in (1..).zip(self.destinations) {
             let (queue, kind) = route(destination);
@@ -216,19 +225,10 @@ impl Notice<'_> {
             let (tenant, body) = match destination {
                 AlertDestination::Job { .. } => (self.tenant.clone(), self.body()),
                 AlertDestination::Webhook(name) => {
-                    let Some(webhook) = webhooks
-                        .iter()
-                        .find(|webhook| webhook.name == *name && webhook.serves(self.tenant))
-                    else {
-                        tracing::warn!(tenant = %self.tenant, rule = %self.rule.name, webhook = %name, "an alert was not sent, because this node's configuration does not define its webhook");
+                    let Some(body) = self.webhook_payload(api, name) else {
                         continue;
                     };
                     job.required_labels.insert(WEBHOOK_LABEL.to_owned(), name.to_string());
-                    let body = if webhook.format == WebhookFormat::Slack {
-                        self.slack_body()
-                    } else {
-                        self.body()
-                    };
                     (SYSTEM_TENANT.into(), body)
                 }
             };
