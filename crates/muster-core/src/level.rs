@@ -215,9 +215,9 @@ features! {
         /// Statistics reserve capacity for the queues and kinds that alert rules need, so that their jobs are not counted
         /// in a tenant's unnamed overflow series.
         ReservedStatisticsSeries,
-        /// A firing alert records the destinations that it notified when its rule's destinations change, so that they
-        /// receive its resolution.
-        AlertsRememberDestinations,
+        /// When a rule changes, its firing alerts record the previous rule, so that each resolution has the same subject
+        /// and destinations as its firing.
+        AlertsRememberRule,
         /// The system tenant's jobs, which deliver alert webhooks, are subject only to limit rules that name that tenant.
         SystemTenantExemptFromLimits,
         /// The node that delivers an alert notification formats it and checks that its tenant may use the webhook, so the

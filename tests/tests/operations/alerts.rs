@@ -305,3 +305,35 @@ async fn alerts_fire_and_resolve_during_a_jump_of_the_clock() {
         ]
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changed_grouping_or_condition_resolves_the_alert_as_it_fired() {
+    let (server, node) = start().await;
+    node.enqueue([json!({ "kind": "report", "queue": "slow" })]).await;
+    // Sets the rule, and returns the status, condition, queue and kind of each resulting notification, sorted.
+    let change = async |rule: Value| {
+        set(&node, "rule", rule).await;
+        advance(&server, MINUTE).await;
+        // Notifications with the same subject become available one at a time.
+        let jobs = [node.run("page", None).await, node.run("page", None).await].concat();
+        let describe = |job: &Value| {
+            let fields = ["status", "condition", "queue", "kind"];
+            fields
+                .map(|field| job["payload"]["json"][field].as_str().unwrap_or("-"))
+                .join(" ")
+        };
+        let mut sent: Vec<String> = jobs.iter().map(describe).collect();
+        sent.sort();
+        sent
+    };
+    assert_eq!(change(json!({ "backlog": 0 })).await, ["firing backlog - report"]);
+    assert_eq!(
+        change(json!({ "latency": "1s" })).await,
+        ["firing latency - report", "resolved backlog - report"]
+    );
+    assert_eq!(change(json!({ "latency": "2s" })).await, Vec::<String>::new());
+    assert_eq!(
+        change(json!({ "latency": "2s", "grouping": "ALERT_GROUPING_QUEUE" })).await,
+        ["firing latency slow -", "resolved latency - report"]
+    );
+}

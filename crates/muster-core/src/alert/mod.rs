@@ -7,6 +7,8 @@ mod row;
 #[cfg(test)]
 mod tests;
 
+use std::mem::discriminant;
+
 use serde::{Deserialize, Serialize};
 
 pub use row::{AlertCondition, AlertDestination, AlertGrouping, AlertRow, AlertRule, FiringAlert};
@@ -161,6 +163,24 @@ impl AlertRule {
     }
 }
 
+impl AlertRow {
+    /// Returns whether an alert about `subject` is firing and still belongs to the current rule. An alert does not if
+    /// the rule's type of condition, filters or grouping have changed since it fired.
+    pub fn is_firing(&self, subject: &Name) -> bool {
+        let rule = &self.rule;
+        let monitors_same_problem = |earlier: &AlertRule| {
+            discriminant(&earlier.condition) == discriminant(&rule.condition)
+                && earlier.grouping == rule.grouping
+                && earlier.queue == rule.queue
+                && earlier.kind == rule.kind
+                && earlier.schedule == rule.schedule
+        };
+        self.firing
+            .iter()
+            .any(|alert| alert.subject == *subject && alert.fired_under.as_deref().is_none_or(monitors_same_problem))
+    }
+}
+
 impl Core {
     /// Returns a tenant's alert rules, ordered by name.
     pub fn alert_rules(&self, tenant: TenantId) -> impl Iterator<Item = &AlertRow> {
@@ -241,9 +261,9 @@ impl Core {
     fn with_rule(&self, tenant: TenantId, current: Option<AlertRow>, rule: AlertRule) -> Result<AlertRow, Refusal> {
         rule.check()?;
         if let Some(mut row) = current {
-            if rule.notify != row.rule.notify && self.has(Feature::AlertsRememberDestinations) {
+            if rule != row.rule && self.has(Feature::AlertsRememberRule) {
                 for alert in &mut row.firing {
-                    alert.notified.get_or_insert_with(|| row.rule.notify.clone());
+                    alert.fired_under.get_or_insert_with(|| Box::new(row.rule.clone()));
                 }
             }
             return Ok(AlertRow { rule, ..row });
@@ -281,7 +301,7 @@ impl Core {
                     subject,
                     since,
                     summary,
-                    notified: None,
+                    fired_under: None,
                 },
             ),
             (Ok(at), None) => drop(row.firing.remove(at)),

@@ -90,8 +90,8 @@ pub struct FiringAlert {
     pub since: Timestamp,
     /// A sentence that describes the problem as it was when the alert fired.
     pub summary: Name,
-    /// The destinations that were notified when the alert fired, if the rule's destinations have changed since.
-    pub notified: Option<Vec<AlertDestination>>,
+    /// The rule as it was when the alert fired, if the rule has changed since.
+    pub fired_under: Option<Box<AlertRule>>,
 }
 
 /// An alert rule and its state.

@@ -86,7 +86,8 @@ fn firing_alert_remembers_its_first_destinations() {
         bed.alert(fire);
         bed.alert(set("second"));
         bed.alert(set("third"));
-        assert_eq!(row(&bed).firing[0].notified, expected);
+        let fired_under = row(&bed).firing.remove(0).fired_under;
+        assert_eq!(fired_under.map(|rule| rule.notify), expected);
     }
 }
 

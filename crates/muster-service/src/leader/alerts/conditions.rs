@@ -169,7 +169,7 @@ impl Observations {
             }
         }
         let problems = subjects.into_iter().filter_map(|(subject, (counts, waiting))| {
-            let is_firing = row.firing.iter().any(|alert| alert.subject == subject);
+            let is_firing = row.is_firing(&subject);
             let summary = problem(rule, &scope(rule, &subject), &counts, &waiting, is_firing)?;
             Some((subject, summary))
         });
@@ -356,7 +356,7 @@ pub(super) mod tests {
             subject: "sms".into(),
             since: 0,
             summary: "".into(),
-            notified: None,
+            fired_under: None,
         });
         assert!(
             seen.problems(&rule).contains_key("sms"),

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use muster_core::ranges::ALERTS_FIRING_MAX;
 use muster_core::{
-    ALERT_EVENTS, AlertAction, AlertChange, AlertCommand, AlertCondition, AlertDestination, AlertRow, Core, Feature,
-    LaneLoad, Name, Resolution, SYSTEM_TENANT, ScheduleView, StatsScope, TenantId, Timestamp,
+    ALERT_EVENTS, AlertAction, AlertChange, AlertCommand, AlertCondition, AlertRow, AlertRule, Core, Feature, LaneLoad,
+    Name, Resolution, SYSTEM_TENANT, ScheduleView, StatsScope, TenantId, Timestamp,
 };
 use tokio::time::{Instant, Sleep};
 
@@ -235,13 +235,12 @@ impl Api {
         mut problems: BTreeMap<Name, String>,
     ) -> Result<Vec<AlertChange>, Error> {
         let (now, offset) = (self.now(), self.raft().clock_offset());
-        let change = |status, subject: &Name, summary: &str, since, destinations: &[AlertDestination]| {
+        let change = |status, subject: &Name, summary: &str, since, rule: &AlertRule| {
             let notice = Notice {
                 id: rand::random(),
                 status,
                 tenant,
-                rule: &row.rule,
-                destinations,
+                rule,
                 subject,
                 summary,
                 since,
@@ -257,7 +256,7 @@ impl Api {
         let resolved: Vec<_> = row
             .firing
             .iter()
-            .filter(|alert| problems.remove(&alert.subject).is_none())
+            .filter(|alert| !row.is_firing(&alert.subject) || problems.remove(&alert.subject).is_none())
             .collect();
         let is_silenced = row.silenced_until > self.raft().clock();
         let capacity = if is_silenced {
@@ -271,13 +270,13 @@ impl Api {
                 &alert.subject,
                 &alert.summary,
                 alert.since.saturating_add_signed(offset),
-                alert.notified.as_ref().unwrap_or(&row.rule.notify),
+                alert.fired_under.as_deref().unwrap_or(&row.rule),
             )
         });
         let fired = problems
             .iter()
             .take(capacity)
-            .map(|(subject, summary)| change(Status::Firing, subject, summary, now, &row.rule.notify));
+            .map(|(subject, summary)| change(Status::Firing, subject, summary, now, &row.rule));
         resolved.chain(fired).collect()
     }
 }

@@ -40,7 +40,7 @@ impl PendingAlerts {
         let earlier = self.rules.remove(&key).map(|pending| pending.since).unwrap_or_default();
         let since: BTreeMap<Name, Timestamp> = problems
             .keys()
-            .filter(|subject| row.firing.iter().all(|alert| alert.subject != **subject))
+            .filter(|subject| !row.is_firing(subject))
             .map(|subject| (subject.clone(), earlier.get(subject).copied().unwrap_or(now)))
             .collect();
         problems.retain(|subject, _| since.get(subject).is_none_or(|start| start + duration <= now));
@@ -106,7 +106,7 @@ mod tests {
             subject: "mail".into(),
             since: 0,
             summary: "".into(),
-            notified: None,
+            fired_under: None,
         });
         assert!(fires(&mut PendingAlerts::default(), &row, 0));
     }

@@ -113,7 +113,6 @@ impl Api {
             status: Status::Test,
             tenant: &caller.tenant,
             rule: &row.rule,
-            destinations: &row.rule.notify,
             subject: "",
             summary: "This is a test notification.",
             since: now,

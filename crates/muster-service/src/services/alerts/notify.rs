@@ -71,7 +71,6 @@ pub(crate) struct Notice<'a> {
     pub(crate) status: Status,
     pub(crate) tenant: &'a Name,
     pub(crate) rule: &'a AlertRule,
-    pub(crate) destinations: &'a [AlertDestination],
     pub(crate) subject: &'a str,
     pub(crate) summary: &'a str,
     pub(crate) since: Timestamp,
@@ -207,7 +206,7 @@ impl Notice<'_> {
     /// Builds one notification job for each destination.
     pub(crate) fn jobs(&self, api: &Api, applied: LogIndex) -> Result<Vec<JobSpec>, Violation> {
         let mut jobs = Vec::new();
-        for (position, destination) in (1..).zip(self.destinations) {
+        for (position, destination) in (1..).zip(&self.rule.notify) {
             let (queue, kind) = route(destination);
             // The ordering key ensures that an alert's resolution is delivered after its firing.
             let alert = blake3::hash(format!("{} {} {} {kind}", self.tenant, self.rule.name, self.subject).as_bytes());
