@@ -337,3 +337,16 @@ async fn changed_grouping_or_condition_resolves_the_alert_as_it_fired() {
         ["firing latency slow -", "resolved latency - report"]
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_workers_rule_gives_workers_time_to_reconnect_to_a_new_leader() {
+    let (server, node) = start().await;
+    node.enqueue([json!({ "kind": "report" })]).await;
+    advance(&server, MINUTE).await;
+    server.change_leader_gracefully().await.unwrap();
+    set(&node, "workers", json!({ "noWorkers": "1s" })).await;
+    advance(&server, 29 * SECOND).await;
+    assert_eq!(notifications(&node, None).await, Vec::<String>::new());
+    advance(&server, SECOND).await;
+    assert_eq!(notifications(&node, None).await, ["workers firing"]);
+}

@@ -83,10 +83,13 @@ impl Api {
         });
         let mut next = self.raft().read(|core| next_with_rules(core, TenantId(0)));
         if next.is_none() {
+            pending.start_reconnect_grace(self.now());
             return Ok(None);
         }
         let deadline = Instant::now() + TIMEOUT;
         self.linearize(deadline).await?;
+        // Workers cannot connect before the leader has a quorum, which the read has just confirmed.
+        pending.start_reconnect_grace(self.now());
         let mut waiting: BTreeMap<TenantId, BTreeMap<(Name, Name), Waiting>> = BTreeMap::new();
         let now = self.raft().clock();
         let add = |lane: LaneLoad| {
