@@ -73,7 +73,7 @@ fn ignored_routes(core: &Core, tenant: TenantId) -> BTreeSet<(Name, Name)> {
 
 impl Api {
     /// Evaluates the rules of all tenants. Returns the first wall-clock time at which the passage of time alone could
-    /// change an alert.
+    /// change an alert. An error in one tenant is returned only after the other tenants have been evaluated.
     async fn evaluate_alerts(&self) -> Result<Option<Timestamp>, Error> {
         let mut pending = self.pending_alerts().lock().await;
         let term = self.raft().role().borrow().term();
@@ -105,13 +105,23 @@ impl Api {
         };
         self.visit_lane_pages(Core::lane_loads_for_alerts, deadline, add)
             .await?;
-        let mut next_changes = Vec::new();
+        let mut next_changes: Vec<Timestamp> = Vec::new();
+        let mut failure: Option<Error> = None;
         while let Some(tenant) = next {
             let own = waiting.remove(&tenant).unwrap_or_default();
-            next_changes.extend(self.evaluate_tenant(tenant, own, &mut pending).await?);
+            match self.evaluate_tenant(tenant, own, &mut pending).await {
+                Ok(next_change) => next_changes.extend(next_change),
+                Err(error) => {
+                    let name = self.tenant_name(tenant);
+                    tracing::warn!(tenant = %name, %error, "could not evaluate a tenant's alert rules");
+                    failure = Some(error);
+                    // Without a quorum, each remaining tenant would only wait for its own timeout.
+                    self.linearize(Instant::now() + TIMEOUT).await?;
+                }
+            }
             next = self.raft().read(|core| next_with_rules(core, tenant));
         }
-        Ok(next_changes.into_iter().min())
+        failure.map_or(Ok(next_changes.into_iter().min()), Err)
     }
 
     /// Evaluates the rules of one tenant. The result is as for [`Self::evaluate_alerts`].
