@@ -103,8 +103,8 @@ pub struct RuleArgs {
 #[derive(Args, Debug)]
 #[group(required = true, multiple = false)]
 struct ConditionArgs {
-    /// Fire while more than this percentage of the attempts in the window fail
-    #[arg(long, value_name = "PERCENT", allow_negative_numbers = true, value_parser = parse::percent)]
+    /// Fire while more than this percentage of the attempts in the window fail, from 0 to 99
+    #[arg(long, value_name = "PERCENT", allow_negative_numbers = true, value_parser = parse::percent_threshold)]
     failure_rate: Option<u32>,
     /// Fire while at least this many jobs have become dead in the window
     #[arg(long, value_name = "N", allow_negative_numbers = true)]

@@ -312,6 +312,7 @@ fn invalid_command_lines_are_rejected() {
         "alert set errors --backlog 5 --latency 1m",
         "alert set errors --backlog 5 --min-attempts 3",
         "alert set errors --backlog 5 --notify-queue ops",
+        "alert set errors --failure-rate 100",
         "alert silence errors",
         "kind debug send --for 5m --off",
         "job enqueue mail --backoff list:",

@@ -106,6 +106,14 @@ pub(crate) fn percent(text: &str) -> Result<u32, String> {
         .ok_or_else(|| format!("{text:?} is not a whole percentage from 0 to 100"))
 }
 
+/// Parses a whole percentage that a rate must exceed. No rate can exceed 100.
+pub(crate) fn percent_threshold(text: &str) -> Result<u32, String> {
+    percent(text)
+        .ok()
+        .filter(|number| *number < 100)
+        .ok_or_else(|| format!("{text:?} is not a whole percentage from 0 to 99"))
+}
+
 /// Parses a state from which a job can be redriven.
 pub(crate) fn redrivable_state(text: &str) -> Result<JobState, String> {
     match text.parse() {

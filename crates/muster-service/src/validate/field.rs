@@ -157,17 +157,25 @@ pub(crate) fn span(
             Reason::OutOfRange,
             field,
             format!("{millis} ms"),
-            format!("{least} ms to {}", readable(most)),
+            format!("{} to {}", readable(least), readable(most)),
         )),
     }
 }
 
+/// Formats a duration in the largest unit that divides it.
 fn readable(millis: Millis) -> String {
-    const DAY: Millis = 24 * 3_600_000;
-    match millis {
-        days if days >= DAY && days % DAY == 0 => format!("{} days", days / DAY),
-        minutes if minutes >= 60_000 && minutes % 60_000 == 0 => format!("{} min", minutes / 60_000),
-        other => format!("{other} ms"),
+    const UNITS: [(Millis, &str); 4] = [
+        (86_400_000, "day"),
+        (3_600_000, "hour"),
+        (60_000, "minute"),
+        (1_000, "second"),
+    ];
+    let largest = UNITS.into_iter().find(|(length, _)| millis.is_multiple_of(*length));
+    let (length, unit) = largest.unwrap_or((1, "millisecond"));
+    match millis / length {
+        0 => "0".to_owned(),
+        1 => format!("1 {unit}"),
+        count => format!("{count} {unit}s"),
     }
 }
 
@@ -227,6 +235,15 @@ pub(crate) fn truncate_utf8(text: &str, bytes_max: usize) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn duration_range_is_shown_in_readable_units() {
+        let negative = prost_types::Duration { seconds: -1, nanos: 0 };
+        let allowed = |least, most| span("window", Some(&negative), least, most, 0).unwrap_err().allowed;
+        assert_eq!(allowed(60_000, 21_600_000), "1 minute to 6 hours");
+        assert_eq!(allowed(0, 86_400_000), "0 to 1 day");
+        assert_eq!(allowed(1, 2_678_400_000), "1 millisecond to 31 days");
+    }
 
     #[test]
     fn invalid_name_is_rejected() {
