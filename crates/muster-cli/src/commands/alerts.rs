@@ -221,6 +221,9 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 &alerts::HEADINGS,
                 rows,
             );
+            for note in found.rules.iter().filter_map(alerts::omission) {
+                run.output.remark(&note);
+            }
             if found.more {
                 run.output
                     .remark("further rules are not shown; add --firing or select one tenant");

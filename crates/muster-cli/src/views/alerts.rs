@@ -9,6 +9,9 @@ use crate::output::table::notes;
 
 pub(crate) const HEADINGS: [&str; 7] = ["TENANT", "RULE", "STATE", "SINCE", "CONDITION", "NOTIFY", "DETAILS"];
 
+/// The maximum number of firing alerts per rule.
+const FIRING_MAX: usize = 50;
+
 /// Describes the condition under which an alert rule fires, such as `failure rate above 20% in 10m`.
 pub(crate) fn condition(rule: &AlertRule) -> String {
     let window = rule
@@ -76,6 +79,15 @@ pub(crate) fn rows(status: &AlertRuleStatus) -> Vec<Vec<String>> {
     status.firing.iter().map(|alert| row("firing", alert)).collect()
 }
 
+/// Returns a note if a rule has reached its limit of firing alerts, so that further problems may be missing.
+pub(crate) fn omission(status: &AlertRuleStatus) -> Option<String> {
+    let rule = status.rule.as_ref().filter(|_| status.firing.len() >= FIRING_MAX)?;
+    Some(format!(
+        "rule {} of tenant {} has reached the limit of {FIRING_MAX} firing alerts; further problems are neither shown nor notified",
+        rule.name, status.tenant
+    ))
+}
+
 pub(crate) fn rule_json(rule: &AlertRule) -> Value {
     let condition = rule.condition.as_ref().map(|condition| match condition {
         Condition::FailureRate(rate) => {
@@ -116,4 +128,22 @@ pub(crate) fn json(status: &AlertRuleStatus) -> Value {
         "silenced_until": instant(status.silenced_until),
         "silence_note": status.silence_note,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rule_at_the_limit_of_firing_alerts_has_a_note() {
+        let note = |count| {
+            omission(&AlertRuleStatus {
+                rule: Some(AlertRule::default()),
+                firing: vec![FiringAlert::default(); count],
+                ..AlertRuleStatus::default()
+            })
+        };
+        assert_eq!(note(49), None);
+        assert!(note(50).unwrap().contains("limit of 50 firing alerts"));
+    }
 }
