@@ -28,8 +28,19 @@ CREATE TABLE IF NOT EXISTS {table} (
     error        text
 ) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_cost_delay = 0);
 
-CREATE INDEX IF NOT EXISTS {name}_pending ON {table} (tenant, seq) WHERE error_reason IS NULL;
-CREATE INDEX IF NOT EXISTS {name}_failed ON {table} (seq) WHERE error_reason IS NOT NULL;
+-- CREATE INDEX blocks inserts even if the index exists.
+DO $$
+DECLARE
+    existing name[] := ARRAY(SELECT relname FROM pg_index JOIN pg_class ON oid = indexrelid WHERE indrelid = '{table}'::regclass);
+BEGIN
+    IF '{name}_pending' <> ALL (existing) THEN
+        CREATE INDEX IF NOT EXISTS {name}_pending ON {table} (tenant, seq) WHERE error_reason IS NULL;
+    END IF;
+    IF '{name}_failed' <> ALL (existing) THEN
+        CREATE INDEX IF NOT EXISTS {name}_failed ON {table} (seq) WHERE error_reason IS NOT NULL;
+    END IF;
+END
+$$;
 
 -- The batches that the relay is sending.
 CREATE TABLE IF NOT EXISTS {claims} (

@@ -92,3 +92,18 @@ async fn retained_rows_can_be_sent_again_until_they_expire() {
     outbox.emptied("muster_outbox_relayed WHERE seq % 2 = 1").await;
     assert_eq!(outbox.count("muster_outbox_relayed").await, 5);
 }
+
+#[tokio::test]
+async fn applying_the_schema_again_does_not_wait_for_open_transactions() {
+    let outbox = Outbox::start().await;
+    let application = outbox.postgres.connect().await.unwrap();
+    let insert = "BEGIN; INSERT INTO muster_outbox (kind) VALUES ('mail')";
+    application.client.batch_execute(insert).await.unwrap();
+    let schema = muster(&["outbox", "schema"], &[]).await.assert_success().stdout;
+    // Any lock that blocks inserts would conflict with the open transaction.
+    outbox.sql(&format!("SET lock_timeout = '1s'; {schema}")).await;
+    application.client.batch_execute("COMMIT").await.unwrap();
+
+    outbox.sql(&format!("DROP INDEX muster_outbox_failed; {schema}")).await;
+    assert_eq!(outbox.count("pg_indexes WHERE tablename = 'muster_outbox'").await, 3);
+}
