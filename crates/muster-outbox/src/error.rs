@@ -6,6 +6,20 @@ use std::time::Duration;
 use rustls::{AlertDescription, CertificateError};
 use tokio_postgres::error::SqlState;
 
+/// Parts of the messages with which PgBouncer rejects a login. It reports these errors and outages with the same
+/// SQLSTATE, also when it forwards an error from PostgreSQL.
+const POOLER_REJECTIONS: [&str; 9] = [
+    "authentication failed",
+    "no such user",
+    "no such database",
+    "does not exist",
+    "not permitted to log in",
+    "no pg_hba.conf entry",
+    "login rejected",
+    "SSL required",
+    "unsupported startup parameter",
+];
+
 /// An error of the PostgreSQL outbox relay or of an outbox command. Its text never contains a password.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -31,9 +45,12 @@ impl Error {
     pub fn is_misconfiguration(&self) -> bool {
         match self {
             Self::Invalid(_) | Self::Rejected(_) => true,
-            Self::Database(error) => match error.code() {
+            Self::Database(error) => match error.as_db_error() {
+                Some(reported) if *reported.code() == SqlState::PROTOCOL_VIOLATION => {
+                    POOLER_REJECTIONS.iter().any(|text| reported.message().contains(text))
+                }
                 // Unsupported feature, invalid authorization, unknown database, unknown schema, and access rule violation.
-                Some(state) => matches!(state.code().get(..2), Some("0A" | "28" | "3D" | "3F" | "42")),
+                Some(reported) => matches!(reported.code().code().get(..2), Some("0A" | "28" | "3D" | "3F" | "42")),
                 None => remedy(error).is_some(),
             },
             Self::Unavailable(_) | Self::Timeout(_) => false,

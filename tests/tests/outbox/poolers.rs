@@ -21,11 +21,15 @@ impl Pooler {
         let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(1)[0]);
         std::fs::set_permissions(&dir, PermissionsExt::from_mode(0o755)).unwrap();
         let config = format!(
-            "[databases]\npostgres = host=127.0.0.1 port={} user=postgres\n\
+            "[databases]\npostgres = host=127.0.0.1 port={0} user=postgres\n\
+            dropped = host=127.0.0.1 port={0} user=postgres\n\
             [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n{settings}\n",
             outbox.postgres.port()
         );
         let file = dir.path().join("pgbouncer.ini");
+        let users = dir.path().join("users.txt");
+        std::fs::write(&users, "\"postgres\" \"secret\"\n").unwrap();
+        let config = format!("{config}auth_file = {}\n", users.display());
         std::fs::write(&file, config).unwrap();
         let mut command = Command::new("pgbouncer");
         // Debian installs PgBouncer outside the PATH of ordinary users. PgBouncer does not run as root.
@@ -36,7 +40,7 @@ impl Pooler {
         let process = command.arg("--quiet").arg(file).stdin(Stdio::null()).spawn();
         let pooler = Self {
             process: process.expect("pgbouncer is installed"),
-            url: format!("postgres://postgres@127.0.0.1:{port}/postgres"),
+            url: format!("postgres://postgres:secret@127.0.0.1:{port}/postgres"),
             _dir: dir,
         };
         eventually("PgBouncer starts", WAIT, || pooler.connect()).await;
@@ -128,4 +132,21 @@ async fn the_relay_works_in_session_mode_and_with_a_single_connection() {
         assert_ordered(&all_jobs(&outbox.cluster.client().await).await),
         [1, 2, 3]
     );
+}
+
+#[tokio::test]
+async fn the_relay_exits_if_the_pooler_rejects_its_login() {
+    let outbox = Outbox::start().await;
+    let pooler = Pooler::start(&outbox, "auth_type = scram-sha-256").await;
+    let server = pooler.url.strip_suffix("/postgres").unwrap();
+    for (url, error) in [
+        (pooler.url.replace(":secret", ":wrong"), "authentication failed"),
+        (pooler.url.replace("//postgres", "//unknown"), "authentication failed"),
+        (format!("{server}/unknown"), "no such database"),
+        (format!("{server}/dropped"), "does not exist"),
+    ] {
+        let mut relay = outbox.relay_to(&url, &[]);
+        assert_eq!(relay.exit_code().await, Some(1), "{url}");
+        assert!(relay.log().contains(error), "{url}");
+    }
 }
