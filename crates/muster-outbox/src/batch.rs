@@ -21,6 +21,8 @@ const OPTIONS_INVALID: &str = "OPTIONS_INVALID";
 /// How long after claiming a batch of outbox rows the relay may still send them. A relay that was frozen must not send
 /// rows whose job ids the cluster may have forgotten.
 const CLAIM_LIFETIME: Duration = Duration::from_mins(1);
+/// How many bytes are retained from each end of a long error message. A message can quote megabytes of an outbox row.
+const MESSAGE_END_BYTES: usize = 500;
 
 static JOB_SPEC: LazyLock<Option<MessageDescriptor>> = LazyLock::new(|| {
     let pool = DescriptorPool::decode(muster_proto::DESCRIPTORS).ok()?;
@@ -36,9 +38,15 @@ pub(crate) struct Failure {
 
 impl Failure {
     pub(crate) fn new(reason: &str, message: impl Into<String>) -> Self {
+        let mut message: String = message.into();
+        if message.len() > 2 * MESSAGE_END_BYTES {
+            let head = message.floor_char_boundary(MESSAGE_END_BYTES);
+            let tail = message.ceil_char_boundary(message.len() - MESSAGE_END_BYTES);
+            message = format!("{}…{}", &message[..head], &message[tail..]);
+        }
         Self {
             reason: reason.to_owned(),
-            message: message.into(),
+            message,
         }
     }
 }
@@ -186,7 +194,21 @@ fn parse_options(json: &str) -> Result<v1::JobSpec, String> {
     let message: DynamicMessage = parsed.map_err(|error| {
         let path = track.path().to_string();
         let separator = if path == "." { "" } else { "." };
-        format!("options{separator}{}: {error}", path.trim_matches('.'))
+        let (path, error) = (path.trim_matches('.'), error.to_string());
+        // Other values are not quoted, because they may be part of the payload.
+        let value = error
+            .contains("parse duration")
+            .then(|| string_at(json, path))
+            .flatten();
+        let hint = value.map(|value| format!("; expected seconds such as \"300s\", got {value:?}"));
+        format!("options{separator}{path}: {error}{}", hint.unwrap_or_default())
     })?;
     message.transcode_to().map_err(|error| format!("options: {error}"))
+}
+
+/// Returns the string at a path such as `a.b[0].c` in a JSON document.
+fn string_at(json: &str, path: &str) -> Option<String> {
+    let document: serde_json::Value = serde_json::from_str(json).ok()?;
+    let pointer = format!("/{}", path.replace(['.', '['], "/").replace(']', ""));
+    document.pointer(&pointer)?.as_str().map(str::to_owned)
 }

@@ -1,6 +1,6 @@
 //! The outbox relay's PostgreSQL session and the statements that it runs.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -91,6 +91,21 @@ struct Settlement {
     rejected: Vec<i64>,
     reasons: Vec<String>,
     messages: Vec<String>,
+}
+
+impl Settlement {
+    /// Logs the number of rejected rows and the first error for each reason, except for the rows that remain `pending`.
+    fn log_set_aside(&self, pending: &HashSet<i64>) {
+        let mut reasons: BTreeMap<&str, (usize, &str)> = BTreeMap::new();
+        for ((seq, reason), message) in self.rejected.iter().zip(&self.reasons).zip(&self.messages) {
+            if !pending.contains(seq) {
+                reasons.entry(reason.as_str()).or_insert((0, message.as_str())).0 += 1;
+            }
+        }
+        for (reason, (rows, error)) in reasons {
+            tracing::warn!(rows, reason, error, "rows were set aside; see `muster outbox list`");
+        }
+    }
 }
 
 impl Session {
@@ -246,11 +261,7 @@ impl Session {
             result => result?,
         };
         metrics::count_relayed(rows.confirmed.iter().filter(|seq| !locked.contains(*seq)).count());
-        if let Some(first) = rows.rejected.iter().position(|seq| !locked.contains(seq)) {
-            let (reason, error) = (&rows.reasons[first], &rows.messages[first]);
-            let rows = rows.rejected.iter().filter(|seq| !locked.contains(*seq)).count();
-            tracing::warn!(rows, reason, error, "rows were set aside; see `muster outbox list`");
-        }
+        rows.log_set_aside(&locked);
         self.needs_recovery.fetch_or(!locked.is_empty(), Ordering::Relaxed);
         let tenants = batch.by_tenant();
         let tenants = tenants.filter(|entries| entries.iter().any(|entry| locked.contains(&entry.seq)));

@@ -126,3 +126,22 @@ async fn temporary_errors_delay_one_tenant_and_preserve_its_order() {
         .await;
     assert_eq!(relay.metric("muster_outbox_relayed_total").await, Some(12_010.0));
 }
+
+#[tokio::test]
+async fn errors_are_short_and_specific_and_each_reason_is_logged() {
+    let outbox = Outbox::start().await;
+    outbox
+        .sql(
+            r#"INSERT INTO muster_outbox (kind, options) VALUES
+            ('key', jsonb_build_object(repeat('é', 1500000), 1)),
+            ('duration', '{"backoff": {"fixed": {"delay": "5m"}}}'),
+            ('not a name', NULL)"#,
+        )
+        .await;
+    let relay = outbox.relay();
+    outbox.relayed("true").await;
+    assert_eq!(outbox.count("muster_outbox WHERE octet_length(error) < 1100").await, 3);
+    assert_eq!(outbox.count(r#"muster_outbox WHERE error LIKE '%got "5m"%'"#).await, 1);
+    relay.logged(r#"rows=2 reason="OPTIONS_INVALID""#).await;
+    relay.logged(r#"rows=1 reason="NAME_INVALID""#).await;
+}
