@@ -29,6 +29,9 @@ pub enum Error {
     /// A PostgreSQL server cannot be used with these connection settings.
     #[error("{0}")]
     Rejected(String),
+    /// A connection pooler shares the relay's PostgreSQL session with other clients.
+    #[error("{0}")]
+    SharedSession(String),
     /// No PostgreSQL server is available at the moment.
     #[error("{0}")]
     Unavailable(String),
@@ -44,7 +47,7 @@ impl Error {
     /// Returns true if the cause is a wrong setting, password, certificate, privilege or schema, and not an outage.
     pub fn is_misconfiguration(&self) -> bool {
         match self {
-            Self::Invalid(_) | Self::Rejected(_) => true,
+            Self::Invalid(_) | Self::Rejected(_) | Self::SharedSession(_) => true,
             Self::Database(error) => match error.as_db_error() {
                 Some(reported) if *reported.code() == SqlState::PROTOCOL_VIOLATION => {
                     POOLER_REJECTIONS.iter().any(|text| reported.message().contains(text))

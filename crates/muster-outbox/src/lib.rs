@@ -11,6 +11,7 @@
 //! - **Order.** A row is sent only if every earlier row with the same key is confirmed, set aside, or part of the same atomic call. A
 //!   delayed call from a deposed relay therefore cannot reorder jobs either.
 
+mod backend;
 mod batch;
 mod cluster;
 mod database;

@@ -1,6 +1,6 @@
 //! Detects a connection pooler that shares server sessions between its clients.
 //!
-//! The relay's settings and advisory lock belong to its session, so such a pooler would pass them on to the application. Poolers do not
+//! The relay's timeouts and advisory lock belong to its session, so such a pooler would pass them on to the application. Poolers do not
 //! announce themselves, so the check compares the backend processes that serve two connections. It uses only simple, read-only queries.
 
 use std::time::Duration;
@@ -17,6 +17,8 @@ const ROUNDS: usize = 10;
 /// The time after which the check for a connection pooler assumes that the query on its second connection is queued in
 /// the pooler.
 const QUEUED: Duration = Duration::from_secs(1);
+/// The SQL expression that identifies the current server process.
+pub(crate) const BACKEND_ID: &str = "concat(pg_backend_pid(), ' ', extract(epoch FROM pg_postmaster_start_time()))";
 
 /// Fails if `connection` goes through a pooler that shares its PostgreSQL session with other clients.
 pub(crate) async fn require_own_session(database: &Database, connection: &Connection) -> Result<(), Error> {
@@ -28,7 +30,7 @@ pub(crate) async fn require_own_session(database: &Database, connection: &Connec
     let is_shared = is_shared(connection, &other).await?;
     other.close().await;
     if is_shared {
-        return Err(Error::Rejected(format!(
+        return Err(Error::SharedSession(format!(
             "{} is a connection pooler in transaction or statement mode, which would apply the relay's settings and lock to other \
              clients; set --database to PostgreSQL itself, or to a pool with pool_mode = session",
             connection.server
@@ -63,9 +65,9 @@ async fn is_shared(connection: &Connection, other: &Connection) -> Result<bool, 
 }
 
 /// Identifies the server process that runs the connection's next query.
-async fn backend(connection: &Connection) -> Result<Option<String>, Error> {
-    let query = "SELECT concat(pg_backend_pid(), ' ', pg_postmaster_start_time())";
-    let messages = with_timeout(connection.client.simple_query(query)).await?;
+pub(crate) async fn backend(connection: &Connection) -> Result<Option<String>, Error> {
+    let query = format!("SELECT {BACKEND_ID}");
+    let messages = with_timeout(connection.client.simple_query(&query)).await?;
     Ok(messages.iter().find_map(|message| match message {
         SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
         _ => None,

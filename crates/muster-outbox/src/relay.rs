@@ -28,8 +28,8 @@ const PREFETCH_ROWS: usize = 500;
 const REMINDER: Duration = Duration::from_mins(1);
 
 /// Turns the rows of the outbox table into jobs until `shutdown` completes. It survives outages, and fails only if the
-/// database settings are wrong at startup. With a `retention`, confirmed rows are stored in a second table for that
-/// long.
+/// database settings are wrong at startup or a pooler shares its session. With a `retention`, confirmed rows are stored
+/// in a second table for that long.
 pub async fn run_relay(
     database: Database,
     table: Table,
@@ -80,6 +80,7 @@ impl Relay {
             };
             match result.await {
                 Ok(()) => {}
+                Err(error @ Error::SharedSession(_)) => return Err(error),
                 Err(error) if !self.has_started && error.is_misconfiguration() => return Err(error),
                 Err(error) => {
                     metrics::set_disconnected();

@@ -5,13 +5,13 @@ use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tokio_postgres::types::ToSql;
-use tokio_postgres::{Row, Statement};
+use tokio_postgres::Row;
+use tokio_postgres::types::Type;
 
+use crate::backend::{Backend, Parameter};
 use crate::batch::{Batch, ClaimTime, ENCODING_INVALID, Failure, Outcome, Texts};
-use crate::database::{Connection, with_timeout};
 use crate::settings::Server;
-use crate::{Database, Error, Table, metrics, pooler};
+use crate::{Database, Error, Table, metrics};
 
 const BATCH_ROWS_MAX: i64 = 5_000;
 const BATCH_BYTES_MAX: i64 = 8 << 20;
@@ -21,14 +21,9 @@ const PURGE_ROWS_MAX: i64 = 10_000;
 /// is alive.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
-/// The PostgreSQL settings of the outbox relay's session. The timeouts make PostgreSQL release the lock of a relay that
-/// is frozen or unreachable. Commits are synchronous, because the record of a batch (its claim) must be durable before
-/// its rows are sent. The table's size changes faster than its statistics, so the planner is restricted to index scans.
-const SETTINGS: &str = "
-    SET idle_session_timeout = '10s'; SET tcp_user_timeout = '10s'; SET statement_timeout = '25s';
-    SET synchronous_commit = on; SET default_transaction_isolation = 'read committed';
-    SET enable_seqscan = off; SET enable_bitmapscan = off; SET jit = off;
-    SET plan_cache_mode = force_custom_plan; SET work_mem = '32MB'";
+/// The timeouts that make PostgreSQL release the lock of a relay that is frozen or unreachable. They must apply between
+/// transactions, so they are the only settings of the whole session.
+const TIMEOUTS: &str = "SET idle_session_timeout = '10s'; SET tcp_user_timeout = '10s'";
 
 /// Tries to take the advisory lock that makes a relay the only active one for an outbox table. The lock's first key is
 /// `must` in ASCII.
@@ -67,14 +62,14 @@ const MEASURE: &str = concat!(
     FROM tenants"
 );
 
-/// A PostgreSQL connection with the outbox relay's settings and prepared statements.
+/// The outbox relay's PostgreSQL session, with the text of its frequent statements.
 pub(crate) struct Session {
-    connection: Connection,
+    backend: Backend,
     table: Table,
     is_utf8: bool,
-    claim: Statement,
-    settle: Statement,
-    measure: Statement,
+    claim: String,
+    settle: String,
+    measure: String,
     retention: Option<Duration>,
     /// True if the database may hold records of earlier batches (claims) whose rows have yet to be marked as possibly
     /// sent.
@@ -110,22 +105,20 @@ impl Settlement {
 
 impl Session {
     pub(crate) async fn open(database: &Database, table: &Table, retention: Option<Duration>) -> Result<Self, Error> {
-        let connection = database.connect().await?;
-        pooler::require_own_session(database, &connection).await?;
-        let client = &connection.client;
-        with_timeout(client.batch_execute(SETTINGS)).await?;
-        let encoding = with_timeout(client.query_one("SHOW server_encoding", &[])).await?;
+        let backend = Backend::open(database).await?;
+        backend.batch_execute(TIMEOUTS).await?;
+        let encoding = backend.query_one("SHOW server_encoding", &[]).await?;
         let retain = if retention.is_some() { RETAIN } else { "" };
         let settle = [include_str!("settle.sql"), retain, SETTLED].concat();
         let session = Self {
             is_utf8: encoding.try_get::<_, &str>(0)? == "UTF8",
-            claim: with_timeout(client.prepare(&table.sql(CLAIM))).await?,
-            settle: with_timeout(client.prepare(&table.sql(&settle))).await?,
-            measure: with_timeout(client.prepare(&table.sql(MEASURE))).await?,
+            claim: table.sql(CLAIM),
+            settle: table.sql(&settle),
+            measure: table.sql(MEASURE),
             table: table.clone(),
             retention,
             needs_recovery: AtomicBool::new(false),
-            connection,
+            backend,
         };
         // These statements change nothing, but reveal a missing privilege before any row is sent.
         session.record(&Settlement::default(), false).await?;
@@ -134,18 +127,17 @@ impl Session {
     }
 
     pub(crate) fn server(&self) -> &Server {
-        &self.connection.server
+        &self.backend.connection.server
     }
 
     /// Tries to take the advisory lock that makes this the only active relay for the outbox table. The session holds
     /// the lock until it closes.
     pub(crate) async fn try_activate(&self) -> Result<bool, Error> {
-        let client = &self.connection.client;
-        let row = with_timeout(client.query_one(&self.table.sql(LOCK), &[])).await?;
+        let row = self.backend.query_one(&self.table.sql(LOCK), &[]).await?;
         let is_locked = row.try_get(0)?;
         if is_locked {
             self.recover().await?;
-            with_timeout(client.batch_execute(&self.table.sql("LISTEN \"{name}\""))).await?;
+            self.backend.batch_execute(&self.table.sql("LISTEN \"{name}\"")).await?;
         }
         Ok(is_locked)
     }
@@ -153,7 +145,7 @@ impl Session {
     /// Marks the outbox rows that earlier, unfinished batches may have sent to the cluster. No batch may be in flight.
     async fn recover(&self) -> Result<(), Error> {
         let sql = self.table.sql(include_str!("recover.sql"));
-        let remaining = with_timeout(self.connection.client.execute(&sql, &[])).await?;
+        let remaining = self.backend.execute(&sql, &[]).await?;
         self.needs_recovery.store(remaining > 0, Ordering::Relaxed);
         Ok(())
     }
@@ -162,7 +154,7 @@ impl Session {
     /// the session fails.
     pub(crate) async fn keep_alive(&self) -> Result<Infallible, Error> {
         loop {
-            let row = with_timeout(self.connection.client.query_one(&self.measure, &[])).await?;
+            let row = self.backend.query_one(&self.measure, &[]).await?;
             metrics::set_table(row.try_get(0)?, row.try_get::<_, i64>(1)? as f64);
             if self.purge(PURGE_ROWS_MAX).await? < PURGE_ROWS_MAX {
                 tokio::time::sleep(HEARTBEAT).await;
@@ -174,12 +166,13 @@ impl Session {
     async fn purge(&self, limit: i64) -> Result<i64, Error> {
         let Some(retention) = self.retention else { return Ok(0) };
         let (sql, seconds) = (self.table.sql(PURGE), retention.as_secs_f64());
-        Ok(with_timeout(self.connection.client.execute(&sql, &[&seconds, &limit])).await? as i64)
+        let parameters: [Parameter<'_>; 2] = [(&seconds, Type::FLOAT8), (&limit, Type::INT8)];
+        Ok(self.backend.execute(&sql, &parameters).await? as i64)
     }
 
     /// Waits for a notification that a transaction may have inserted outbox rows.
     pub(crate) async fn notified(&self) {
-        self.connection.wake.notified().await;
+        self.backend.connection.wake.notified().await;
     }
 
     /// Reads the oldest outbox rows of each tenant as the next batch, and durably records that they are being sent.
@@ -207,19 +200,25 @@ impl Session {
     }
 
     async fn claim_rows(&self, skipped: &[String], sending: &[i64], with_text: bool) -> Result<Vec<Row>, Error> {
-        let parameters: [&(dyn ToSql + Sync); 5] = [&skipped, &sending, &BATCH_ROWS_MAX, &BATCH_BYTES_MAX, &with_text];
-        with_timeout(self.connection.client.query(&self.claim, &parameters)).await
+        let parameters: [Parameter<'_>; 5] = [
+            (&skipped, Type::TEXT_ARRAY),
+            (&sending, Type::INT8_ARRAY),
+            (&BATCH_ROWS_MAX, Type::INT8),
+            (&BATCH_BYTES_MAX, Type::INT8),
+            (&with_text, Type::BOOL),
+        ];
+        self.backend.query(&self.claim, &parameters).await
     }
 
     /// Reads the text columns of a batch's outbox rows. A row that has no UTF-8 equivalent fails the whole query, so it
     /// is found by bisection.
     async fn read_texts(&self, claimed: &[Row]) -> Result<Texts, Error> {
-        let client = &self.connection.client;
-        let statement = with_timeout(client.prepare(&self.table.sql(READ_TEXT))).await?;
+        let sql = self.table.sql(READ_TEXT);
         let seqs: Vec<i64> = claimed.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
         let (mut texts, mut parts) = (Texts::new(), vec![seqs.as_slice()]);
         while let Some(part) = parts.pop() {
-            match (with_timeout(client.query(&statement, &[&part])).await, part) {
+            let parameters: [Parameter<'_>; 1] = [(&part, Type::INT8_ARRAY)];
+            match (self.backend.query(&sql, &parameters).await, part) {
                 (Ok(rows), _) => {
                     for row in rows {
                         texts.insert(row.try_get(0)?, Ok(row));
@@ -271,16 +270,16 @@ impl Session {
     /// Writes a batch's outcomes to the outbox table (`settle.sql`), and returns the sequence numbers of the rows that
     /// it skipped because they are locked.
     async fn record(&self, rows: &Settlement, skip_locked: bool) -> Result<HashSet<i64>, Error> {
-        let parameters: [&(dyn ToSql + Sync); 7] = [
-            &rows.claim,
-            &rows.confirmed,
-            &rows.unknown,
-            &rows.rejected,
-            &rows.reasons,
-            &rows.messages,
-            &skip_locked,
+        let parameters: [Parameter<'_>; 7] = [
+            (&rows.claim, Type::INT8),
+            (&rows.confirmed, Type::INT8_ARRAY),
+            (&rows.unknown, Type::INT8_ARRAY),
+            (&rows.rejected, Type::INT8_ARRAY),
+            (&rows.reasons, Type::TEXT_ARRAY),
+            (&rows.messages, Type::TEXT_ARRAY),
+            (&skip_locked, Type::BOOL),
         ];
-        let row = with_timeout(self.connection.client.query_one(&self.settle, &parameters)).await?;
+        let row = self.backend.query_one(&self.settle, &parameters).await?;
         Ok(row.try_get::<_, Vec<i64>>(0)?.into_iter().collect())
     }
 

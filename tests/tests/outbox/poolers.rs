@@ -7,13 +7,13 @@ use muster_outbox::{Connection, Database};
 use muster_tests::{eventually, free_ports, muster};
 use tempfile::TempDir;
 
-use crate::harness::{Outbox, WAIT, all_jobs, assert_ordered};
+use crate::harness::{Outbox, WAIT, all_jobs, assert_ordered, signal};
 
 /// A PgBouncer process. Dropping it sends SIGKILL.
 struct Pooler {
     process: Child,
     url: String,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 impl Pooler {
@@ -41,10 +41,23 @@ impl Pooler {
         let pooler = Self {
             process: process.expect("pgbouncer is installed"),
             url: format!("postgres://postgres:secret@127.0.0.1:{port}/postgres"),
-            _dir: dir,
+            dir,
         };
         eventually("PgBouncer starts", WAIT, || pooler.connect()).await;
         pooler
+    }
+
+    /// Reloads PgBouncer from session mode into transaction mode, and waits until two clients share a session.
+    async fn reload_in_transaction_mode(&self) {
+        let file = self.dir.path().join("pgbouncer.ini");
+        let config = std::fs::read_to_string(&file).unwrap();
+        std::fs::write(file, config.replace("pool_mode = session", "pool_mode = transaction")).unwrap();
+        assert!(signal("HUP", self.process.id()));
+        eventually("PgBouncer shares sessions", WAIT, || async {
+            let (first, second) = (self.connect().await?, self.connect().await?);
+            (backend(&first).await == backend(&second).await).then_some(())
+        })
+        .await;
     }
 
     async fn connect(&self) -> Option<Connection> {
@@ -74,6 +87,12 @@ impl Pooler {
         states.sort();
         states
     }
+}
+
+/// Returns the id of the PostgreSQL process that runs the connection's next query.
+async fn backend(connection: &Connection) -> i32 {
+    let row = connection.client.query_typed_one("SELECT pg_backend_pid()", &[]).await;
+    row.unwrap().get(0)
 }
 
 impl Drop for Pooler {
@@ -149,4 +168,37 @@ async fn the_relay_exits_if_the_pooler_rejects_its_login() {
         assert_eq!(relay.exit_code().await, Some(1), "{url}");
         assert!(relay.log().contains(error), "{url}");
     }
+}
+
+#[tokio::test]
+async fn a_reload_into_transaction_mode_stops_the_relay_and_changes_no_transaction() {
+    let outbox = Outbox::start().await;
+    let pooler = Pooler::start(&outbox, "pool_mode = session\ndefault_pool_size = 3").await;
+    outbox.insert_ordered("default", 1, 1, 1).await;
+    let mut relay = outbox.relay_to(&pooler.url, &[]);
+    outbox.relayed("true").await;
+    let lock = "SELECT pid FROM pg_locks WHERE locktype = 'advisory'";
+    let relay_backend: i32 = outbox.database.client.query_one(lock, &[]).await.unwrap().get(0);
+    pooler.reload_in_transaction_mode().await;
+
+    // The application occupies the relay's session, so the relay's next statement runs in another one.
+    let mut others: Vec<Connection> = Vec::new();
+    let application = loop {
+        let connection = pooler.connect().await.unwrap();
+        connection.client.batch_execute("BEGIN").await.unwrap();
+        if backend(&connection).await == relay_backend {
+            break connection;
+        }
+        others.push(connection);
+    };
+    for connection in others {
+        connection.client.batch_execute("COMMIT").await.unwrap();
+    }
+    let leaked = "SELECT ARRAY(SELECT name FROM pg_settings WHERE source = 'session'
+        AND name NOT IN ('application_name', 'client_encoding') AND name NOT LIKE 'transaction%'
+        UNION SELECT name FROM pg_prepared_statements ORDER BY name)";
+    let leaked: Vec<String> = application.client.query_typed_one(leaked, &[]).await.unwrap().get(0);
+    assert_eq!(leaked, ["idle_session_timeout", "tcp_user_timeout"]);
+    assert_eq!(relay.exit_code().await, Some(1));
+    assert!(relay.log().contains("RECONNECT") && relay.log().contains("pool_mode = session"));
 }
