@@ -63,8 +63,8 @@ pub async fn serve_metrics(address: SocketAddr) -> Result<(), Error> {
     Ok(())
 }
 
-pub(crate) fn set_active() {
-    gauge!(ACTIVE).set(1);
+pub(crate) fn set_active(is_active: bool) {
+    gauge!(ACTIVE).set(u8::from(is_active));
 }
 
 /// Sets the metrics for an outbox relay that has no database connection: it is inactive, and its lag and number of

@@ -19,6 +19,8 @@ use crate::{Database, Error, Table, metrics};
 const RETRY: Duration = Duration::from_millis(500);
 /// The interval at which the relay polls the outbox table, to find rows that arrived without a PostgreSQL notification.
 const POLL: Duration = Duration::from_secs(1);
+/// How long the active relay keeps its lock while it cannot connect to the cluster. It is longer than a leader election.
+const HANDOVER: Duration = Duration::from_secs(5);
 /// The time that the relay gets at shutdown to finish sending its current batch of outbox rows.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 /// A batch with at least this many outbox rows suggests a backlog, so the relay claims the next batch while it sends
@@ -97,31 +99,53 @@ impl Relay {
         Ok(())
     }
 
-    /// Waits for the advisory lock that makes this the only active relay, and then sends outbox rows to the cluster
-    /// until shutdown.
+    /// Sends outbox rows to the cluster until shutdown, whenever this is the active relay. A relay that cannot connect
+    /// to the cluster, for example because of a wrong key, leaves the advisory lock to other relays.
     async fn serve(&mut self, session: &Session) -> Result<(), Error> {
-        if !session.try_activate().await? {
-            tracing::info!("another relay is active; standing by");
-            self.has_started = true;
-            while !session.try_activate().await? {
-                if self.stop.run_until_cancelled(sleep(RETRY)).await.is_none() {
-                    return Ok(());
-                }
-            }
-        }
-        tracing::info!("this relay is active");
-        metrics::set_active();
+        let mut is_active = false;
+        let mut outage_start: Option<Instant> = None;
         while !self.stop.is_cancelled() {
             // Rows are not claimed during an outage of the cluster, so their outcome remains known however long it lasts.
             match self.cluster.connect().await {
-                Ok(connection) => self.relay_to(session, &Node::new(connection)).await?,
+                Ok(connection) if is_active => {
+                    outage_start = None;
+                    self.relay_to(session, &Node::new(connection)).await?;
+                }
+                // The wait for the lock can outlast this connection, so the next iteration opens a new one.
+                Ok(connection) => {
+                    drop(connection);
+                    is_active = self.activate(session).await?;
+                    outage_start = None;
+                }
                 Err(error) => {
                     self.warn("the cluster is unavailable; retrying", error);
+                    if is_active && outage_start.get_or_insert_with(Instant::now).elapsed() >= HANDOVER {
+                        session.deactivate().await?;
+                        is_active = false;
+                        metrics::set_active(false);
+                        tracing::warn!("this relay is no longer active, because it cannot connect to the cluster");
+                    }
                     sleep(RETRY).await;
                 }
             }
         }
         Ok(())
+    }
+
+    /// Waits for the advisory lock that makes this the only active relay. Returns false if the relay shuts down first.
+    async fn activate(&mut self, session: &Session) -> Result<bool, Error> {
+        if !session.try_activate().await? {
+            tracing::info!("another relay is active; standing by");
+            self.has_started = true;
+            while !session.try_activate().await? {
+                if self.stop.run_until_cancelled(sleep(RETRY)).await.is_none() {
+                    return Ok(false);
+                }
+            }
+        }
+        tracing::info!("this relay is active");
+        metrics::set_active(true);
+        Ok(true)
     }
 
     /// Sends outbox rows to one node until the connection to it fails or the relay shuts down.

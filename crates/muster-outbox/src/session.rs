@@ -28,6 +28,7 @@ const TIMEOUTS: &str = "SET idle_session_timeout = '10s'; SET tcp_user_timeout =
 /// Tries to take the advisory lock that makes a relay the only active one for an outbox table. The lock's first key is
 /// `must` in ASCII.
 const LOCK: &str = "SELECT pg_try_advisory_lock(1836413812, '{table}'::regclass::oid::integer)";
+const UNLOCK: &str = "UNLISTEN \"{name}\"; SELECT pg_advisory_unlock(1836413812, '{table}'::regclass::oid::integer)";
 
 const CLAIM: &str = concat!(include_str!("tenants.sql"), include_str!("claim.sql"));
 
@@ -131,7 +132,7 @@ impl Session {
     }
 
     /// Tries to take the advisory lock that makes this the only active relay for the outbox table. The session holds
-    /// the lock until it closes.
+    /// the lock until it closes or calls `deactivate`.
     pub(crate) async fn try_activate(&self) -> Result<bool, Error> {
         let row = self.backend.query_one(&self.table.sql(LOCK), &[]).await?;
         let is_locked = row.try_get(0)?;
@@ -140,6 +141,11 @@ impl Session {
             self.backend.batch_execute(&self.table.sql("LISTEN \"{name}\"")).await?;
         }
         Ok(is_locked)
+    }
+
+    /// Releases the advisory lock, so that another relay can become active. No batch may be in flight.
+    pub(crate) async fn deactivate(&self) -> Result<(), Error> {
+        self.backend.batch_execute(&self.table.sql(UNLOCK)).await
     }
 
     /// Marks the outbox rows that earlier, unfinished batches may have sent to the cluster. No batch may be in flight.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use muster_outbox::{Connection, Database};
-use muster_tests::eventually;
+use muster_tests::{eventually, free_ports};
 
 use crate::harness::{Outbox, WAIT, all_jobs, assert_ordered};
 
@@ -228,4 +228,26 @@ async fn only_the_rows_in_flight_become_uncertain_during_a_cluster_outage() {
     outbox.relayed("true").await;
     let jobs = all_jobs(&outbox.cluster.client().await).await;
     assert_eq!(assert_ordered(&jobs), (1..=15).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn a_relay_that_cannot_reach_the_cluster_does_not_hold_the_lock() {
+    let mut outbox = Outbox::start().await;
+    let address = format!("127.0.0.1:{}", free_ports(1)[0]);
+    let misconfigured = outbox.relay_with(&outbox.postgres.url("postgres"), &[("MUSTER_ADDRESS", &address)]);
+    misconfigured.logged("the cluster is unavailable").await;
+    assert!(!misconfigured.is_active().await);
+    let relay = outbox.relay();
+    outbox.insert_ordered("default", 1, 1, 1).await;
+    outbox.relayed("true").await;
+
+    outbox.cluster.kill_all();
+    outbox.insert_ordered("default", 2, 2, 1).await;
+    outbox.emptied("pg_locks WHERE locktype = 'advisory'").await;
+    relay
+        .metric_reaches("muster_outbox_active", |active| active < 1.0)
+        .await;
+    outbox.cluster.start_all();
+    outbox.relayed("true").await;
+    assert_eq!(assert_ordered(&all_jobs(&outbox.cluster.client().await).await), [1, 2]);
 }

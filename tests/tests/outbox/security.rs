@@ -104,10 +104,10 @@ async fn the_relay_uses_tls_and_least_privilege_and_never_prints_secrets() {
     .await;
     missing.assert_failure(&["missing", "muster outbox schema"]);
 
-    // Rows wait, and are not set aside, while the relay's key is invalid.
+    // Rows wait, and are not set aside, while the relay's key is invalid. That relay does not block another one.
     let invalid = outbox.relay_with(&url(&user, "tls/ca.pem"), &environment("mst_invalid"));
     invalid.logged("API key").await;
-    drop(invalid);
+    assert!(!invalid.is_active().await);
     let variables = [
         &environment(key.trim())[..],
         &[("PGPASSWORD", PASSWORD), ("RUST_LOG", "debug")],
