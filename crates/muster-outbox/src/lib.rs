@@ -21,6 +21,7 @@ mod metrics;
 mod pauses;
 mod pooler;
 mod relay;
+mod row_security;
 mod send;
 mod session;
 mod settings;

@@ -49,12 +49,11 @@ impl Pauses {
         self.0.insert(tenant.to_owned(), pause);
     }
 
-    /// Starts a backoff for tenants whose outbox rows could not be updated because another transaction has locked them,
-    /// so that the rows are not sent in a tight loop.
-    pub(crate) fn record_locked(&mut self, tenants: &[String]) {
-        for tenant in tenants {
-            let failure = Failure::new("ROW_LOCKED", "an open transaction has locked a row of the outbox");
-            self.record(tenant, &[Outcome::Deferred(failure)]);
+    /// Starts a backoff for tenants whose outbox rows could not be deleted or updated, so that the rows are not sent in
+    /// a tight loop.
+    pub(crate) fn record_blocked(&mut self, tenants: Vec<(String, Failure)>) {
+        for (tenant, failure) in tenants {
+            self.record(&tenant, &[Outcome::Deferred(failure)]);
         }
     }
 

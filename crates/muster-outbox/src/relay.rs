@@ -180,7 +180,7 @@ impl Relay {
             skipped.extend(held.iter().cloned());
             let database = async {
                 if let Some((batch, outcomes)) = previous.take() {
-                    self.pauses.record_locked(&session.settle(&batch, &outcomes).await?);
+                    self.pauses.record_blocked(session.settle(&batch, &outcomes).await?);
                 }
                 if batch.entries.len() < PREFETCH_ROWS {
                     return Ok(None);
@@ -204,7 +204,7 @@ impl Relay {
                     previous = Some((std::mem::replace(&mut batch, next), outcomes));
                 }
                 unsent => {
-                    self.pauses.record_locked(&session.settle(&batch, &outcomes).await?);
+                    self.pauses.record_blocked(session.settle(&batch, &outcomes).await?);
                     if let Some(unsent) = unsent {
                         session.settle(&unsent, &[]).await?;
                     }

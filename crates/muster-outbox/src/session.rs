@@ -11,7 +11,7 @@ use tokio_postgres::types::Type;
 use crate::backend::{Backend, Parameter};
 use crate::batch::{Batch, ClaimTime, ENCODING_INVALID, Failure, Outcome, Texts};
 use crate::settings::Server;
-use crate::{Database, Error, Table, metrics};
+use crate::{Database, Error, Table, metrics, row_security};
 
 const BATCH_ROWS_MAX: i64 = 5_000;
 const BATCH_BYTES_MAX: i64 = 8 << 20;
@@ -40,13 +40,13 @@ const READ_TEXT: &str =
 const RETAIN: &str = ", retained AS (
     INSERT INTO {relayed} (kind, payload, queue, ordering_key, options, tenant, id, seq, sent_at)
     SELECT kind, payload, queue, ordering_key, options, tenant, id, seq, least(sent_at, (SELECT sent_at FROM claim))
-    FROM {table} WHERE seq = ANY ($2) AND seq NOT IN (TABLE locked)
+    FROM {table} WHERE seq = ANY (ARRAY(TABLE confirmed))
 )";
 
-/// The final query of the statement that records a batch's outcomes (`settle.sql`). It returns the rows that were
-/// locked, and sets a lock timeout. PostgreSQL runs this query before the modifications, so the timeout applies to
-/// their row locks.
-const SETTLED: &str = "SELECT ARRAY(TABLE locked), set_config('lock_timeout', '100ms', true)";
+/// The final query of the statement that records a batch's outcomes (`settle.sql`). It sets a lock timeout, and returns
+/// the rows that were locked or protected. PostgreSQL evaluates the first column before the modifications, so the
+/// timeout applies to their row locks.
+const SETTLED: &str = "SELECT set_config('lock_timeout', '100ms', true), ARRAY(TABLE locked), ARRAY(TABLE protected)";
 
 const PURGE: &str = "
     DELETE FROM {relayed} WHERE relayed_at < now() - make_interval(secs => $1) AND (relayed_at, seq) IN (
@@ -121,7 +121,8 @@ impl Session {
             needs_recovery: AtomicBool::new(false),
             backend,
         };
-        // These statements change nothing, but reveal a missing privilege before any row is sent.
+        // These statements change nothing, but reveal a missing policy or privilege before any row is sent.
+        row_security::check(&session.backend, table, retention.is_some()).await?;
         session.record(&Settlement::default(), false).await?;
         session.purge(0).await?;
         Ok(session)
@@ -156,10 +157,19 @@ impl Session {
         Ok(())
     }
 
-    /// Keeps the session alive, updates the metrics and deletes relayed rows whose retention period has expired, until
-    /// the session fails.
+    /// Keeps the session alive, checks row-level security, updates the metrics and deletes relayed rows whose retention
+    /// period has expired, until the session fails.
     pub(crate) async fn keep_alive(&self) -> Result<Infallible, Error> {
+        let mut reported: Vec<String> = Vec::new();
         loop {
+            let tables = row_security::check(&self.backend, &self.table, self.retention.is_some()).await?;
+            for table in tables.iter().filter(|table| !reported.contains(*table)) {
+                tracing::warn!(
+                    table,
+                    "row-level security applies to the relay; rows that it hides are neither sent nor measured"
+                );
+            }
+            reported = tables;
             let row = self.backend.query_one(&self.measure, &[]).await?;
             metrics::set_table(row.try_get(0)?, row.try_get::<_, i64>(1)? as f64);
             if self.purge(PURGE_ROWS_MAX).await? < PURGE_ROWS_MAX {
@@ -241,9 +251,9 @@ impl Session {
     }
 
     /// Writes the outcomes of a batch to the outbox table, and removes the record that the batch is being sent. Rows
-    /// without an outcome remain pending, as do rows that another transaction has locked. Returns the tenants of the
-    /// locked rows.
-    pub(crate) async fn settle(&self, batch: &Batch, outcomes: &[Outcome]) -> Result<Vec<String>, Error> {
+    /// without an outcome remain pending, as do rows that are locked or protected. Returns the tenants of the locked
+    /// and protected rows, each with the cause.
+    pub(crate) async fn settle(&self, batch: &Batch, outcomes: &[Outcome]) -> Result<Vec<(String, Failure)>, Error> {
         let mut rows = Settlement {
             claim: batch.claim,
             ..Settlement::default()
@@ -261,21 +271,31 @@ impl Session {
             }
         }
         // Finding the locked rows requires locking all others, so it is done only after a conflict.
-        let locked = match self.record(&rows, false).await {
+        let (locked, protected) = match self.record(&rows, false).await {
             Err(error) if error.is_lock_timeout() => self.record(&rows, true).await?,
             result => result?,
         };
-        metrics::count_relayed(rows.confirmed.iter().filter(|seq| !locked.contains(*seq)).count());
-        rows.log_set_aside(&locked);
-        self.needs_recovery.fetch_or(!locked.is_empty(), Ordering::Relaxed);
-        let tenants = batch.by_tenant();
-        let tenants = tenants.filter(|entries| entries.iter().any(|entry| locked.contains(&entry.seq)));
-        Ok(tenants.map(|entries| entries[0].tenant.clone()).collect())
+        let pending: HashSet<i64> = locked.union(&protected).copied().collect();
+        metrics::count_relayed(rows.confirmed.iter().filter(|seq| !pending.contains(*seq)).count());
+        rows.log_set_aside(&pending);
+        self.needs_recovery.fetch_or(!pending.is_empty(), Ordering::Relaxed);
+        let blocked = batch.by_tenant().filter_map(|entries| {
+            let entry = entries.iter().find(|entry| pending.contains(&entry.seq))?;
+            let failure = if locked.contains(&entry.seq) {
+                Failure::new("ROW_LOCKED", "an open transaction has locked a row of the outbox")
+            } else {
+                let message =
+                    "a row-level security policy or a trigger prevents the relay from deleting or updating a row";
+                Failure::new("ROW_PROTECTED", message)
+            };
+            Some((entry.tenant.clone(), failure))
+        });
+        Ok(blocked.collect())
     }
 
-    /// Writes a batch's outcomes to the outbox table (`settle.sql`), and returns the sequence numbers of the rows that
-    /// it skipped because they are locked.
-    async fn record(&self, rows: &Settlement, skip_locked: bool) -> Result<HashSet<i64>, Error> {
+    /// Writes a batch's outcomes to the outbox table (`settle.sql`). Returns the sequence numbers of the rows that it
+    /// skipped because they are locked, and of the rows that a policy or a trigger protects.
+    async fn record(&self, rows: &Settlement, skip_locked: bool) -> Result<(HashSet<i64>, HashSet<i64>), Error> {
         let parameters: [Parameter<'_>; 7] = [
             (&rows.claim, Type::INT8),
             (&rows.confirmed, Type::INT8_ARRAY),
@@ -286,7 +306,8 @@ impl Session {
             (&skip_locked, Type::BOOL),
         ];
         let row = self.backend.query_one(&self.settle, &parameters).await?;
-        Ok(row.try_get::<_, Vec<i64>>(0)?.into_iter().collect())
+        let (locked, protected): (Vec<i64>, Vec<i64>) = (row.try_get(1)?, row.try_get(2)?);
+        Ok((locked.into_iter().collect(), protected.into_iter().collect()))
     }
 
     /// Escapes the characters that the database may be unable to store. Every server encoding includes ASCII, except for NUL.

@@ -7,15 +7,21 @@ WITH locked AS MATERIALIZED (
         AND seq NOT IN (SELECT seq FROM {table} WHERE seq = ANY ($2 || $3 || $4) FOR UPDATE SKIP LOCKED)
 ), claim AS (
     DELETE FROM {claims} WHERE claim = $1 RETURNING sent_at
-), remaining AS (
-    -- A locked row cannot record that it was sent, so it remains claimed.
-    INSERT INTO {claims} (seqs, sent_at) SELECT array_agg(seq), sent_at FROM locked, claim WHERE seq <> ALL ($4) GROUP BY sent_at
 ), confirmed AS (
-    DELETE FROM {table} WHERE seq = ANY ($2) AND seq NOT IN (TABLE locked)
+    DELETE FROM {table} WHERE seq = ANY ($2) AND seq NOT IN (TABLE locked) RETURNING seq
 ), unknown AS (
     UPDATE {table} SET sent_at = (SELECT sent_at FROM claim) WHERE seq = ANY ($3) AND seq NOT IN (TABLE locked) AND sent_at IS NULL
 ), set_aside AS (
     UPDATE {table} AS outbox SET error_reason = rejected.reason, error = rejected.message
     FROM unnest($4, $5::text[], $6::text[]) AS rejected (seq, reason, message)
     WHERE outbox.seq = ANY ($4) AND outbox.seq = rejected.seq AND outbox.seq NOT IN (TABLE locked)
+    RETURNING outbox.seq
+), protected AS (
+    -- The rows that exist, but that a policy or a trigger excluded from their change.
+    SELECT seq FROM {table}
+    WHERE seq = ANY (ARRAY(SELECT unnest($2 || $4) EXCEPT TABLE confirmed EXCEPT TABLE set_aside EXCEPT TABLE locked))
+), remaining AS (
+    -- A locked or protected row has not recorded that it was sent, so it remains claimed.
+    INSERT INTO {claims} (seqs, sent_at)
+    SELECT array_agg(seq), sent_at FROM (TABLE locked UNION ALL TABLE protected) AS pending, claim WHERE seq <> ALL ($4) GROUP BY sent_at
 )

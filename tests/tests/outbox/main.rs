@@ -10,6 +10,7 @@ mod harness;
 mod locks;
 mod poolers;
 mod rejections;
+mod row_security;
 mod rows;
 mod schema;
 mod security;

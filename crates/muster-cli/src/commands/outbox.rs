@@ -131,8 +131,12 @@ impl Outbox {
         Database::parse_with(&self.database.0, modes)
     }
 
-    async fn connect(&self) -> Result<(Connection, &Table), Error> {
-        Ok((self.database()?.connect().await?, &self.table.table))
+    async fn connect(&self, output: Output) -> Result<(Connection, &Table), Error> {
+        let (connection, table) = (self.database()?.connect().await?, &self.table.table);
+        if connection.has_row_security(table).await? {
+            output.remark("warning: row-level security applies to this role; the command ignores rows that it hides");
+        }
+        Ok((connection, table))
     }
 }
 
@@ -168,7 +172,7 @@ pub(crate) async fn run(global: Global, verb: Verb) -> Result<(), Failure> {
                 tenant,
                 reason,
             };
-            let (connection, table) = outbox.connect().await.map_err(failed)?;
+            let (connection, table) = outbox.connect(output).await.map_err(failed)?;
             let rows = connection.list(table, &selection, limit).await.map_err(failed)?;
             let value: Value = rows.iter().map(row_json).collect();
             output.rows(value, &HEADINGS, rows.iter().map(row_cells).collect());
@@ -178,13 +182,13 @@ pub(crate) async fn run(global: Global, verb: Verb) -> Result<(), Failure> {
         }
         Verb::Retry(rows) => {
             let failed = |error| failure("retry the rows", &error);
-            let (connection, table) = rows.outbox.connect().await.map_err(failed)?;
+            let (connection, table) = rows.outbox.connect(output).await.map_err(failed)?;
             let count = connection.retry(table, &rows.selection(tenant)).await.map_err(failed)?;
             rows.report(output, "retried", count)?;
         }
         Verb::Discard(rows) => {
             let failed = |error| failure("discard the rows", &error);
-            let (connection, table) = rows.outbox.connect().await.map_err(failed)?;
+            let (connection, table) = rows.outbox.connect(output).await.map_err(failed)?;
             let count = connection.discard(table, &rows.selection(tenant)).await;
             rows.report(output, "discarded", count.map_err(failed)?)?;
         }
