@@ -10,8 +10,9 @@ import kubernetes_validate
 import pytest
 
 from chart import CERT_MANAGER, CHART, EXISTING_SECRET, find, render, template
-from processes import run
+from processes import attempt, run
 
+DIGEST = "sha256:" + "0a" * 32
 EVERY_OPTION = {
     "image": {"repository": "localhost/muster", "tag": "1.0", "pullSecrets": [{"name": "registry"}]},
     "tls": {"certManager": {"enabled": True, "issuerRef": {"name": "internal", "kind": "ClusterIssuer"}}},
@@ -43,6 +44,12 @@ def configuration(objects: list[Any]) -> dict[str, Any]:
 
 def pod_template(values: Any) -> Any:
     return find(render(values), "StatefulSet")["spec"]["template"]
+
+
+def notes(values: Any) -> str:
+    result = attempt("helm", "install", "muster", CHART, "--dry-run=client", "--values", "-", stdin=json.dumps(values))
+    assert result.returncode == 0, result.stderr
+    return result.stdout.partition("\nNOTES:\n")[2]
 
 
 def with_memory(limit: object) -> dict[str, Any]:
@@ -122,6 +129,37 @@ def test_admission_policy_needs_kubernetes_1_30(version: str, accepted: bool) ->
     assert accepted or "admissionPolicy needs Kubernetes 1.30" in result.stderr
 
 
+@pytest.mark.parametrize(("digest", "suffix"), [(None, ""), ("", ""), (DIGEST, f"@{DIGEST}")])
+def test_image_digest(digest: str | None, suffix: str) -> None:
+    values = {**CERT_MANAGER, "image": {"repository": "muster", "tag": "1.0", "digest": digest}}
+    assert pod_template(values)["spec"]["containers"][0]["image"] == f"muster:1.0{suffix}"
+
+
+def test_fullname_override_renames_every_object_and_host() -> None:
+    objects = render({**CERT_MANAGER, "fullnameOverride": "queue"})
+    assert all(item["metadata"]["name"].startswith("queue") for item in objects)
+    [text] = find(objects, "Secret", "queue-config")["stringData"].values()
+    assert tomllib.loads(text)["node"][0]["api"].startswith("queue-1.queue-nodes.")
+
+
+@pytest.mark.parametrize(
+    ("config", "warning"),
+    [
+        ("", None),
+        ("[raft]\nmemory_limit = '3584 MiB'", None),
+        ("[raft]\nmemory_limit = '4GiB'", "raft.memory_limit to 4GiB"),
+        ("[raft]\nmemory_limit = '1TiB'", "raft.memory_limit to 1TiB"),
+        ("[[node]]\nid = 1", "[[node]]"),
+    ],
+)
+def test_notes_warn_about_risky_configuration(config: str, warning: str | None) -> None:
+    text = notes({**CERT_MANAGER, "config": config})
+    warnings = [line for line in text.splitlines() if line.startswith("Warning: config")]
+    assert "Clients connect to" in text
+    assert len(warnings) == (warning is not None)
+    assert warning is None or warning in warnings[0]
+
+
 def test_pod_labels_are_added() -> None:
     labels = pod_template({**CERT_MANAGER, "podLabels": {"example.com/scrape": "true"}})["metadata"]["labels"]
     assert labels == {"example.com/scrape": "true", **pod_template(CERT_MANAGER)["metadata"]["labels"]}
@@ -157,6 +195,11 @@ def test_memory_limit_follows_the_container_limit(limit: object, expected: str) 
         ({**CERT_MANAGER, "tls": {"existingSecret": "a", "certManager": {"enabled": True}}}, "exactly one source"),
         ({**CERT_MANAGER, "firstNode": 0}, "firstNode"),
         ({**CERT_MANAGER, "replicaCount": 5}, "replicaCount"),
+        ({**CERT_MANAGER, "image": {"repository": "muster", "digest": "0a"}}, "digest"),
+        ({**CERT_MANAGER, "fullnameOverride": "Queue"}, "fullnameOverride"),
+        ({**CERT_MANAGER, "podAnnotations": {"scrape": True}}, "podAnnotations"),
+        ({**CERT_MANAGER, "service": {"annotations": {"port": 7201}}}, "annotations"),
+        ({**CERT_MANAGER, "nodeSelector": {"ssd": True}}, "nodeSelector"),
         ({**CERT_MANAGER, "userId": 0}, "userId"),
         ({**CERT_MANAGER, "podLabels": {"app.kubernetes.io/name": "a"}}, "podLabels sets app.kubernetes.io/name"),
         ({**CERT_MANAGER, "config": "[raft"}, "config is not valid TOML"),

@@ -3,11 +3,16 @@
 # The chart ignores this value. A parent chart can use it in `condition: muster.enabled`.
 enabled: true
 
+# The prefix of all object names, in place of the one derived from the release name. It cannot change after the installation.
+fullnameOverride: ""
+
 image:
   # Required: the repository to which you pushed the image that scripts/package built.
   repository: ""
   # Defaults to the chart's appVersion.
   tag: ""
+  # Pins the image, as sha256:HEX. It takes precedence over the tag.
+  digest: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
 

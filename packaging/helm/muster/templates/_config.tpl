@@ -1,15 +1,25 @@
-{{/* The node's memory_limit, derived from the container's limit. */}}
-{{- define "muster.memoryLimit" -}}
+{{/* The container's memory limit, as text. */}}
+{{- define "muster.containerLimit" -}}
 {{- $limit := dig "limits" "memory" "" .Values.resources | required "resources.limits.memory is required, because memory_limit is derived from it" -}}
-{{- $text := kindIs "string" $limit | ternary $limit (int64 $limit) | toString -}}
+{{- kindIs "string" $limit | ternary $limit (int64 $limit) -}}
+{{- end -}}
+
+{{/* The container's memory limit in bytes. */}}
+{{- define "muster.containerBytes" -}}
+{{- $text := include "muster.containerLimit" . -}}
 {{- if not (regexMatch "^[0-9]+([.][0-9]+)?([KMGT]i|[kMGT])?$" $text) -}}
 {{- fail (printf "resources.limits.memory is %q, must be a number of bytes or a quantity such as 4Gi" $text) -}}
 {{- end -}}
 {{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
-{{- $bytes := mulf (regexFind "^[0-9.]+" $text) (get $units (regexFind "[A-Za-z]*$" $text)) -}}
+{{- mulf (regexFind "^[0-9.]+" $text) (get $units (regexFind "[A-Za-z]*$" $text)) | int64 -}}
+{{- end -}}
+
+{{/* The node's memory_limit, derived from the container's limit. */}}
+{{- define "muster.memoryLimit" -}}
+{{- $bytes := include "muster.containerBytes" . -}}
 {{- $mebibytes := divf (mulf $bytes .Values.memoryLimitPercent) 100 1048576 | floor | int64 -}}
 {{- if lt $mebibytes 512 -}}
-{{- fail (printf "resources.limits.memory is %s, of which memoryLimitPercent (%v) gives a memory_limit of %dMiB, must be at least 512MiB" $text .Values.memoryLimitPercent $mebibytes) -}}
+{{- fail (printf "resources.limits.memory is %s, of which memoryLimitPercent (%v) gives a memory_limit of %dMiB, must be at least 512MiB" (include "muster.containerLimit" .) .Values.memoryLimitPercent $mebibytes) -}}
 {{- end -}}
 {{ $mebibytes }}MiB
 {{- end -}}

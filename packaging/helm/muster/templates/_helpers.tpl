@@ -1,6 +1,7 @@
 {{/* The prefix of all object names. Kubernetes appends a revision hash to it in a label of at most 63 characters. */}}
 {{- define "muster.name" -}}
-{{- ternary .Release.Name (printf "%s-muster" .Release.Name) (contains "muster" .Release.Name) | trunc 52 | trimSuffix "-" -}}
+{{- $derived := ternary .Release.Name (printf "%s-muster" .Release.Name) (contains "muster" .Release.Name) -}}
+{{- default $derived .Values.fullnameOverride | trunc 52 | trimSuffix "-" -}}
 {{- end -}}
 
 {{- define "muster.selector" -}}

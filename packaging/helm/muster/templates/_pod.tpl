@@ -57,7 +57,8 @@ spec:
   containers:
     - name: muster
       {{- $repository := required "image.repository is required: push the image that scripts/package builds to your registry" .Values.image.repository }}
-      image: {{ printf "%s:%s" $repository (default .Chart.AppVersion .Values.image.tag) | quote }}
+      {{- $image := printf "%s:%s" $repository (default .Chart.AppVersion .Values.image.tag) }}
+      image: {{ list $image .Values.image.digest | compact | join "@" | quote }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
       {{- if .Values.maintenance }}
       command: [sleep, infinity]

@@ -20,6 +20,11 @@ The release's existing pods as a JSON list. The list is empty without a connecti
 {{- end -}}
 {{- end -}}
 {{- $pods = append $pods $pod -}}
+{{- else if and $id $.Release.IsUpgrade -}}
+{{- $selector := include "muster.selector" $ | fromYaml -}}
+{{- if pick .metadata.labels "app.kubernetes.io/name" "app.kubernetes.io/instance" | deepEqual $selector -}}
+{{- fail (printf "fullnameOverride would replace the pod %s with %s-%s, which has an empty volume. Restore its previous value" .metadata.name (include "muster.name" $) $id) -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}
 {{- toJson $pods -}}
