@@ -200,6 +200,15 @@ def test_members_cannot_be_scaled_away(jobs: Installation) -> None:
     jobs.wait_for_status(replicas=0)
 
 
+def test_renaming_an_installed_release_is_rejected(jobs: Installation) -> None:
+    jobs.install()
+    rejected = jobs.try_apply(fullnameOverride="queue")
+    assert rejected.returncode != 0
+    assert "fullnameOverride would replace the pod muster-1 with queue-1" in rejected.stderr
+    jobs.apply(fullnameOverride="muster")
+    assert jobs.kubelet.stops == []
+
+
 def test_cluster_grows_after_its_lowest_node_is_removed(jobs: Installation) -> None:
     client = jobs.connect(jobs.install(), 2, 3)
     with under_load(client):
