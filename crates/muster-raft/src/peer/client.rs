@@ -436,16 +436,14 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::options::MemberConfig;
 
     #[tokio::test(start_paused = true)]
     async fn unanswered_heartbeat_and_vote_fail_at_the_soft_limit() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(StoreOptions::new(dir.path().join("data"))).unwrap();
-        let member = MemberConfig {
-            id: 2,
+        let address = Address {
             peer: "127.0.0.1:1".to_owned(),
-            ..MemberConfig::default()
+            ..Address::default()
         };
         // The connection opens, but nothing reads from the other end.
         let connect = Arc::new(|_, endpoint: &tonic::transport::Endpoint| {
@@ -456,11 +454,11 @@ mod tests {
             })
         });
         let network = Network {
-            channels: Channels::outside(1, &[member], connect),
+            channels: Channels::outside(1, &[], connect),
             store: store.clone(),
             followers: Followers::default(),
         };
-        let mut peer = network.peer(2, &Address::default(), Lane::Control);
+        let mut peer = network.peer(2, &address, Lane::Control);
         let (option, vote) = (RPCOption::new(Duration::from_secs(1)), Vote::new(1, 1));
         let allowed = option.soft_ttl()..option.hard_ttl();
 
