@@ -242,3 +242,38 @@ async fn promotion_and_rollback_reject_another_build() {
     let promoted = node.muster("rollout promote --kind mail --build v3 -o json").await;
     assert_eq!(promoted.json()["state"], "promoted");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn set_keeps_the_settings_of_a_finished_rollout() {
+    let (_server, node) = start().await;
+    node.fetch("mail", "v2").await;
+    node.fetch("mail", "v3").await;
+    let change = async |line: &str| {
+        node.muster(&format!("rollout {line} --kind mail --all-tenants -o json"))
+            .await
+            .json()
+    };
+    let settings = |rollout: Value| {
+        let keys = [
+            "percent",
+            "max_failure_percent",
+            "min_attempts",
+            "fallback_after_ms",
+            "stable_fallback",
+            "tenants",
+        ];
+        json!(keys.map(|key| rollout[key].clone()))
+    };
+    change("start --build v2 --max-failure-percent 5 --min-attempts 7 --fallback-after 9s --stable-fallback --for-tenant default").await;
+    change("rollback").await;
+    let restarted = settings(change("set --build v2 --percent 90").await);
+    assert_eq!(restarted, json!([90, 5, 7, 9_000, true, ["default"]]));
+
+    change("promote").await;
+    let next = settings(change("set --build v3 --max-failure-percent 0").await);
+    assert_eq!(next, json!([0, 0, 7, 9_000, true, ["default"]]));
+
+    change("rollback").await;
+    let started = settings(change("start --build v3").await);
+    assert_eq!(started, json!([0, 0, 20, 60_000, false, []]));
+}

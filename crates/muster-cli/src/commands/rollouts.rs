@@ -26,7 +26,7 @@ pub enum Verb {
     },
     /// Change an active rollout; options that are omitted keep their values
     Set {
-        /// The rollout's build id
+        /// The rollout's build id. After a promotion or rollback, this starts a new rollout, which keeps all settings except --percent
         #[arg(long)]
         build: Option<String>,
         #[command(flatten)]
@@ -141,15 +141,20 @@ impl Decision {
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     let client = &run.client;
     let failed = |verb: &'static str| move |error| Failure::idempotent(format!("{verb} the rollout"), error);
-    let before = if matches!(verb, Verb::Start { .. } | Verb::Set { .. } | Verb::Promote(_)) {
+    let before = match &verb {
+        // This may replace a finished rollout, whose settings must be known.
+        Verb::Set { build: Some(_), .. } => list(run).await?,
         // The list only provides warnings, so a failure to read it must not prevent the change.
-        list(run).await.unwrap_or_default()
-    } else {
-        Vec::new()
+        Verb::Start { .. } | Verb::Set { .. } | Verb::Promote(_) => list(run).await.unwrap_or_default(),
+        Verb::List | Verb::Rollback(_) | Verb::Delete(_) => Vec::new(),
     };
     let rollout = match verb {
         Verb::Start { build, settings } => set(run, "start", settings.into_request(build)).await?,
-        Verb::Set { build, settings } => set(run, "change", settings.into_request(build.unwrap_or_default())).await?,
+        Verb::Set { build, settings } => {
+            let mut request = settings.into_request(build.unwrap_or_default());
+            inherit_settings(&mut request, &before);
+            set(run, "change", request).await?
+        }
         Verb::Promote(decision) => {
             let request = proto::PromoteRolloutRequest {
                 target: Some(decision.checked_target(run, "promote").await?),
@@ -205,6 +210,29 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     }
     warn(run, &rollout);
     Ok(())
+}
+
+/// Copies the omitted settings from the finished rollout that `request` replaces, if any, because the cluster would use
+/// the defaults. The percentage is not copied, so that a new build does not start with its predecessor's final share.
+fn inherit_settings(request: &mut SetRolloutRequest, before: &[Rollout]) {
+    let Some(previous) = before.iter().find(|rollout| rollout.target == request.target) else {
+        return;
+    };
+    let is_replaced = match previous.state() {
+        RolloutState::RolledBack => true,
+        RolloutState::Promoted => previous.build != request.build,
+        _ => false,
+    };
+    if request.build.is_empty() || !is_replaced {
+        return;
+    }
+    request.fallback_after = request.fallback_after.or(previous.fallback_after);
+    request.max_failure_percent.get_or_insert(previous.max_failure_percent);
+    request.min_attempts.get_or_insert(previous.min_attempts);
+    request.stable_fallback.get_or_insert(previous.stable_fallback);
+    request.tenants.get_or_insert_with(|| proto::TenantList {
+        names: previous.tenants.clone(),
+    });
 }
 
 async fn list(run: &Run) -> Result<Vec<Rollout>, Failure> {
