@@ -277,3 +277,14 @@ async fn set_keeps_the_settings_of_a_finished_rollout() {
     let started = settings(change("start --build v3").await);
     assert_eq!(started, json!([0, 0, 20, 60_000, false, []]));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn list_marks_the_results_of_a_finished_rollout() {
+    let (_server, node) = start().await;
+    node.fetch("mail", "v2").await;
+    node.muster("rollout start --kind mail --build v2").await;
+    node.muster("rollout promote --kind mail").await;
+    let listed = node.muster("rollout list").await;
+    assert!(!listed.stdout.contains("0.0%"), "{}", listed.stdout);
+    assert_contains(&listed.stderr, &["results for kind mail end at the promotion"]);
+}

@@ -195,6 +195,9 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 rows,
             );
             for rollout in &found {
+                if let Some(note) = rollouts::results_note(rollout) {
+                    run.output.remark(&note);
+                }
                 warn(run, rollout);
             }
             return Ok(());

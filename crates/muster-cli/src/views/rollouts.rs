@@ -53,7 +53,12 @@ pub(crate) fn rows(rollout: &Rollout) -> Vec<Vec<String>> {
         ];
         if let Some(results) = results {
             row.extend([results.workers, results.succeeded, results.failed].map(count));
-            row.extend([percent(results.failure_rate), percentiles(results.run)]);
+            let rate = if results.succeeded + results.failed == 0 {
+                "-".to_owned()
+            } else {
+                percent(results.failure_rate)
+            };
+            row.extend([rate, percentiles(results.run)]);
         }
         row.resize(HEADINGS.len(), "-".to_owned());
         row
@@ -63,6 +68,19 @@ pub(crate) fn rows(rollout: &Rollout) -> Vec<Vec<String>> {
     let mut rows = vec![row(&rollout.build, &share, new)];
     rows.extend(others.map(|results| row(&results.build, "-", Some(results))));
     rows
+}
+
+/// Returns a note that the results of a finished rollout are not current, or `None` for an active rollout.
+pub(crate) fn results_note(rollout: &Rollout) -> Option<String> {
+    let end = match rollout.state() {
+        RolloutState::Promoted => "promotion; later attempts are not counted and cause no automatic rollback",
+        RolloutState::RolledBack => "rollback; later attempts are not counted",
+        _ => return None,
+    };
+    Some(format!(
+        "the results for {} end at the {end}",
+        target(rollout.target.as_ref()?)
+    ))
 }
 
 pub(crate) fn target_json(target: &RolloutTarget) -> Value {
