@@ -201,7 +201,8 @@ features! {
         /// only if it had confirmed its start.
         Suspects,
         /// Rollouts ignore draining workers, retry jobs that failed on the new build on the stable build, and can let
-        /// jobs for the stable build fall back to the new one. They do not blame a build for a node failure.
+        /// jobs for the stable build fall back to the new one. They do not blame a build for a node failure, and
+        /// they check the failure threshold when their settings change.
         SafeRollouts,
         /// A replayed job does not interfere with real work: it yields its unique key, enqueues its cleanup job only if
         /// it had started, marks its descendants as replays, and waits again for an event that the original never

@@ -288,3 +288,16 @@ async fn list_marks_the_results_of_a_finished_rollout() {
     assert!(!listed.stdout.contains("0.0%"), "{}", listed.stdout);
     assert_contains(&listed.stderr, &["results for kind mail end at the promotion"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn set_warns_if_its_threshold_causes_a_rollback() {
+    let (_server, node) = start().await;
+    node.fetch("mail", "v2").await;
+    node.muster("rollout start --kind mail --build v2 --percent 100").await;
+    node.enqueue(mails(1)).await;
+    node.finish(&node.fetch("mail", "v2").await[0], Some("Bug")).await;
+    let changed = node
+        .muster("rollout set --kind mail --max-failure-percent 5 --min-attempts 1")
+        .await;
+    assert_contains(&changed.stderr, &["v2 was rolled back automatically", "above 5%"]);
+}

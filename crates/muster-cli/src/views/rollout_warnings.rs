@@ -1,4 +1,4 @@
-//! Warns when a change to a rollout undoes a rollback, or conflicts with another rollout that covers the same jobs.
+//! Warns when a change to a rollout causes or undoes a rollback, or conflicts with another rollout that covers the same jobs.
 
 use muster_client::proto::{Rollout, RolloutState};
 use prost_types::Timestamp;
@@ -15,6 +15,13 @@ pub(crate) fn after_change(rollout: &Rollout, before: &[Rollout]) -> Vec<String>
         .filter_map(|other| match rollout.state() {
             RolloutState::Active if !was_active => after_start(rollout, other),
             RolloutState::Promoted if other.target != rollout.target => after_promotion(rollout, other),
+            RolloutState::RolledBack if rollout.automatic && other.target == rollout.target => {
+                let rollback = rollback_of(&rollout.build, rollout)?;
+                Some(format!(
+                    "{rollback}, because its failure rate is above {}%",
+                    rollout.max_failure_percent
+                ))
+            }
             _ => None,
         })
         .collect()

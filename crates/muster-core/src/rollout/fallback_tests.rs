@@ -540,3 +540,27 @@ fn an_automatic_rollback_is_audited() {
         ]
     );
 }
+
+#[test]
+fn a_threshold_that_is_already_exceeded_rolls_back_immediately() {
+    let (old, new) = old_and_new(|level| {
+        let mut bed = started_at_level(level, 9, settings("v2", 100));
+        bed.enqueue(job(1));
+        bed.end(1, failed(true, 1));
+        let threshold = |min_attempts: u32| {
+            RolloutAction::Set(RolloutSettings {
+                max_failure_percent: Some(50),
+                min_attempts: Some(min_attempts),
+                ..RolloutSettings::default()
+            })
+        };
+        assert_eq!(change(&mut bed, threshold(2)), Reply::Done);
+        assert_eq!(rollout(&bed).state, RolloutState::Active, "the sample is too small");
+        assert_eq!(change(&mut bed, threshold(1)), Reply::Done);
+        let is_audited = bed.events.iter().any(|event| matches!(event, Event::Audited(_)));
+        let row = rollout(&bed);
+        (row.state, row.automatic, is_audited)
+    });
+    assert_eq!(old, (RolloutState::Active, false, false));
+    assert_eq!(new, (RolloutState::RolledBack, true, true));
+}

@@ -170,7 +170,13 @@ impl Core {
         match (command.action, current) {
             (RolloutAction::Set(settings), current) => {
                 let row = self.with_settings(&key, current, settings)?;
-                self.rollouts.put(row);
+                let is_failing = row.state == RolloutState::Active && row.exceeds_failure_threshold();
+                if is_failing && self.has(Feature::SafeRollouts) {
+                    self.audit_automatic_rollback(&row);
+                    self.end_rollout(RolloutRow { automatic: true, ..row }, RolloutState::RolledBack);
+                } else {
+                    self.rollouts.put(row);
+                }
             }
             (_, None) => {
                 let what = format!("a rollout of the {}", key.1.as_str()).into();

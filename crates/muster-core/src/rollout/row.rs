@@ -234,9 +234,16 @@ impl RolloutRow {
         if end.has_run_time() {
             results.run.record(run);
         }
+        *build == self.build && self.exceeds_failure_threshold()
+    }
+
+    /// Returns whether the new build's results exceed the failure rate for an automatic rollback.
+    pub(super) fn exceeds_failure_threshold(&self) -> bool {
+        let Some(results) = self.results.first() else {
+            return false;
+        };
         let attempts = results.succeeded + results.failed;
-        *build == self.build
-            && self.max_failure_percent != 0
+        self.max_failure_percent != 0
             && attempts >= self.min_attempts.into()
             && results.failed * 100 > attempts * u64::from(self.max_failure_percent)
     }

@@ -97,7 +97,12 @@ pub fn effects(
         mark_retried_steps(&mut effects[first..], command);
         from = to;
     }
-    if (effects.iter()).any(|effect| matches!(effect, Effect::Reported { .. } | Effect::Revoked { .. })) {
+    if (effects.iter()).any(|effect| {
+        matches!(
+            effect,
+            Effect::Reported { .. } | Effect::Revoked { .. } | Effect::Rollout(..)
+        )
+    }) {
         effects.extend(rollouts_and_alerts::automatic_rollbacks(core));
     }
     for event in applied.events.get(from..).unwrap_or_default() {
