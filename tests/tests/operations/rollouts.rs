@@ -301,3 +301,27 @@ async fn set_warns_if_its_threshold_causes_a_rollback() {
         .await;
     assert_contains(&changed.stderr, &["v2 was rolled back automatically", "above 5%"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn start_warns_if_an_overlap_bypasses_a_threshold() {
+    let (_server, node) = start().await;
+    node.fetch("mail", "v1").await;
+    node.fetch("mail", "v2").await;
+    let queue = "rollout start --queue default --build v2 --max-failure-percent 5";
+    let kind = "rollout start --kind mail --build v2";
+    let warning = ["--max-failure-percent of queue default does not protect", "kind mail"];
+    node.muster(queue).await;
+    assert_contains(&node.muster(kind).await.stderr, &warning);
+    node.muster("rollout delete --queue default").await;
+    assert_contains(&node.muster(queue).await.stderr, &warning);
+
+    node.muster("rollout delete --kind mail").await;
+    assert_eq!(node.muster(&format!("{kind} --max-failure-percent 9")).await.stderr, "");
+
+    node.muster("rollout delete --kind mail").await;
+    node.muster("rollout rollback --queue default").await;
+    assert_contains(
+        &node.muster(kind).await.stderr,
+        &["rolled back for queue default", "if both rollouts cover a job"],
+    );
+}

@@ -30,12 +30,38 @@ pub(crate) fn after_change(rollout: &Rollout, before: &[Rollout]) -> Vec<String>
 fn after_start(rollout: &Rollout, other: &Rollout) -> Option<String> {
     let build = &rollout.build;
     if let Some(rollback) = rollback_of(build, other) {
-        return Some(format!("{rollback}, and this rollout sends it jobs again"));
+        return Some(if other.target == rollout.target {
+            format!("{rollback}, and this rollout sends it jobs again")
+        } else {
+            format!("{rollback}; if both rollouts cover a job, this one can send it to that build again")
+        });
+    }
+    if other.state() == RolloutState::Active && other.build == *build {
+        return bypassed_threshold(rollout, other);
     }
     (other.state() == RolloutState::Promoted && other.build == *build).then(|| {
         format!(
             "the build {build} is promoted for {}, but this rollout sends the stable jobs that both cover to other builds",
             target(other)
+        )
+    })
+}
+
+/// Returns a warning if, of two active rollouts, only the one with the lower precedence has a failure threshold.
+fn bypassed_threshold(one: &Rollout, other: &Rollout) -> Option<String> {
+    let mut pair = [one, other];
+    pair.sort_by_key(|rollout| {
+        rollout
+            .target
+            .as_ref()
+            .map(|target| (target.all_tenants, target.kind.is_empty()))
+    });
+    let [first, second] = pair;
+    (first.max_failure_percent == 0 && second.max_failure_percent != 0).then(|| {
+        format!(
+            "the --max-failure-percent of {} does not protect any jobs that the rollout for {} also covers; set it for that rollout too",
+            target(second),
+            target(first)
         )
     })
 }
