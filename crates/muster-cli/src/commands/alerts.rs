@@ -325,7 +325,11 @@ async fn webhook_error(client: &Client, id: JobId) -> Result<Option<String>, Err
             return Ok(None);
         }
         if let Some(failure) = job.failure.or(job.attempt_failure) {
-            return Ok(Some(failure.to_string()));
+            let attempt = job.attempt_history.iter().rfind(|attempt| attempt.end.is_some());
+            return Ok(Some(match attempt.and_then(|attempt| attempt.node_id) {
+                Some(node) => format!("{failure} (sent by node {node})"),
+                None => failure.to_string(),
+            }));
         }
         if job.state.is_terminal() {
             return Ok(Some(format!("its job is {}", job.state)));

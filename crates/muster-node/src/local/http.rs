@@ -15,7 +15,7 @@ use super::call::{Limit, call};
 use super::connections::Connections;
 use super::handler::{Handler, JobContext, WorkerDefinition, worker_class};
 use super::headers::headers;
-use super::notification::WebhookDelivery;
+use super::notification::{WebhookDelivery, delivery_outcome};
 use super::signature::{signature, webhook_id, webhook_key, webhook_signature};
 use crate::Error;
 use crate::options::above_zero;
@@ -74,7 +74,8 @@ pub struct HttpWorkerOptions {
     /// Additional labels of the worker, which jobs can require. Only the workers that deliver alert webhooks have them.
     #[serde(skip)]
     pub labels: Vec<(Name, Name)>,
-    /// Set if the worker delivers an alert webhook. Its URL is then omitted from errors, results and logs.
+    /// Set if the worker delivers an alert webhook. Its URL is then omitted from errors, results and logs, and
+    /// no failure is permanent.
     #[serde(skip)]
     pub webhook: Option<WebhookDelivery>,
 }
@@ -250,7 +251,7 @@ impl Handler for HttpHandler {
         if let Some(webhook) = &self.webhook {
             body = match webhook.body(body) {
                 Ok(body) => body,
-                Err(error) => return Box::pin(std::future::ready(AttemptOutcome::from(error))),
+                Err(error) => return Box::pin(std::future::ready(delivery_outcome(error.into(), &job))),
             };
         }
         let now = SystemTime::now();
@@ -273,11 +274,16 @@ impl Handler for HttpHandler {
             .header("webhook-id", id)
             .header("webhook-timestamp", seconds)
             .body(body);
-        let (connections, url_is_secret) = (Arc::clone(&self.connections), self.webhook.is_some());
+        let (connections, is_webhook) = (Arc::clone(&self.connections), self.webhook.is_some());
         Box::pin(async move {
-            tokio::select! {
-                outcome = call(request, &job, &connections, &limit, url_is_secret) => outcome,
+            let outcome = tokio::select! {
+                outcome = call(request, &job, &connections, &limit, is_webhook) => outcome,
                 () = job.cancelled.cancelled() => AttemptOutcome::Cancelled,
+            };
+            if is_webhook {
+                delivery_outcome(outcome, &job)
+            } else {
+                outcome
             }
         })
     }

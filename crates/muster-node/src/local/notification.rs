@@ -1,12 +1,12 @@
-//! Turns the payload of an alert notification into the request body for a webhook.
+//! Turns the payload of an alert notification into the request body for a webhook, and handles failed deliveries.
 //!
-//! The delivering node does this, because the leader that enqueued the notification may not define the webhook.
+//! The delivering node builds the body, because the leader that enqueued the notification may not define the webhook.
 
 use bytes::Bytes;
-use muster_core::Name;
+use muster_core::{AttemptOutcome, Name};
 use serde_json::{Value, json};
 
-use super::handler::HandlerError;
+use super::handler::{HandlerError, JobContext};
 use super::webhook::WebhookBody;
 
 /// The settings of a webhook that determine which notifications it receives, and in which format.
@@ -36,6 +36,21 @@ impl WebhookDelivery {
             WebhookBody::Slack => Bytes::from(slack_message(&notification).to_string()),
         })
     }
+}
+
+/// Logs an unsuccessful delivery to a webhook and makes a failure retryable, because the cause may be this node's
+/// configuration, such as an outdated URL. Only the error's class is logged, because its message can name the host.
+pub(super) fn delivery_outcome(mut outcome: AttemptOutcome, context: &JobContext) -> AttemptOutcome {
+    if let AttemptOutcome::Failed { retryable, .. } = &mut outcome {
+        *retryable = true;
+    }
+    if let AttemptOutcome::Failed { error, .. } | AttemptOutcome::Snoozed { why: error, .. } = &outcome {
+        tracing::warn!(
+            webhook = %context.job.kind, job = %context.job.id, attempt = context.attempt, error = %error.class,
+            "a notification was not delivered to its webhook"
+        );
+    }
+    outcome
 }
 
 /// Converts the JSON object of an alert notification to a message for Slack's incoming webhooks.

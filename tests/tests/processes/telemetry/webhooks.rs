@@ -77,10 +77,12 @@ async fn an_alert_fires_once_and_resolves_once_across_a_failover() {
     }
 
     // Delivery is at least once, so the leader is killed only after the deliveries have been recorded.
-    for receiver in [&pager, &chat, &rejecting] {
+    for receiver in [&pager, &chat] {
         system.wait(job_of(&receiver.wait_for(1).await[0]), LONG).await.unwrap();
     }
     closing.wait_for(2).await;
+    let rejected = rejecting.wait_for(2).await;
+    assert_eq!(job_of(&rejected[0]), job_of(&rejected[1]), "a 404 is retried");
     let leader = cluster.leader().await;
     cluster.kill(leader);
     // The new leader evaluates the rule while its condition still holds.
@@ -139,9 +141,25 @@ async fn alert_test_fails_if_a_webhook_rejects_the_notification() {
     for status in [404, 500] {
         receiver.reset(Behavior::Respond(status));
         let expected = format!("returned {status}");
-        let failed = cluster.muster(command).await.assert_failure(&[expected.as_str()]);
+        let failed = cluster
+            .muster(command)
+            .await
+            .assert_failure(&[expected.as_str(), "sent by node"]);
         assert_eq!((failed.code, failed.stdout.lines().count()), (Some(1), 2), "{failed:?}");
+        let get = format!(
+            "job get {} --tenant _system -o json",
+            failed.stdout.lines().last().unwrap()
+        );
+        assert_eq!(cluster.muster(&get).await.assert_success().json()["state"], "dead");
     }
+    let logged = async || {
+        let mut logs = String::new();
+        for id in cluster.ids() {
+            logs.push_str(&cluster.log(id));
+        }
+        (logs.contains("a notification was not delivered") && logs.contains("http_404")).then_some(())
+    };
+    eventually("the failed delivery is logged", LONG, logged).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

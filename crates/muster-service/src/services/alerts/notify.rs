@@ -26,6 +26,8 @@ pub const WEBHOOK_LABEL: &str = "muster.webhook";
 
 /// An alert notification that has not been delivered after this many milliseconds expires.
 const DELIVERY_MAX: Millis = 24 * 3_600_000;
+/// The same limit for a test notification to a webhook, which also has only one attempt.
+const TEST_DELIVERY_MAX: Millis = 10 * 60_000;
 const PAYLOAD_BYTES_MAX: u32 = 64 << 10;
 
 /// The format of a webhook's request body.
@@ -228,6 +230,10 @@ impl Notice<'_> {
                         continue;
                     };
                     job.required_labels.insert(WEBHOOK_LABEL.to_owned(), name.to_string());
+                    if self.status == Status::Test {
+                        job.max_attempts = 1;
+                        job.deadline = Some(convert::millis(TEST_DELIVERY_MAX));
+                    }
                     (SYSTEM_TENANT.into(), body)
                 }
             };
