@@ -186,8 +186,20 @@ async fn a_webhook_is_notified_while_any_node_defines_it() {
     let text = message["text"].as_str().unwrap();
     assert!(text.starts_with("[FIRING] deep (tenant default, since "), "{text}");
 
+    // This node does not define the webhook.
+    let other = cluster.address(follower % 3 + 1);
+    let set = async |name: &str| {
+        let rule = json!({ "rule": { "name": name, "backlog": 100, "notify": [{ "webhook": "chat" }] } });
+        call_json(&other, "AlertService/SetAlertRule", rule).await
+    };
+    assert_eq!(set("second").await, json!({}));
+
     assert_eq!(cluster.terminate(follower).await, Some(0));
-    cluster.muster("alert test deep").await.assert_failure(&["webhook"]);
+    let failed = cluster.muster("alert test deep").await.assert_failure(&["webhook"]);
+    assert_eq!(failed.code, Some(2), "{failed:?}");
+    assert_eq!(set("second").await, json!({}), "the rule already has the webhook");
+    let rejected = set("third").await.to_string();
+    assert!(rejected.contains("rule.notify[0].webhook"), "{rejected}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

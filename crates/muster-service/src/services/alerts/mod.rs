@@ -3,7 +3,7 @@
 pub(crate) mod notify;
 mod rule;
 
-use muster_core::ranges::SPAN_MAX;
+use muster_core::ranges::{ALERT_DESTINATIONS_MAX, SPAN_MAX};
 use muster_core::{AlertAction, AlertCommand, AlertDestination, AlertRow, Command, Feature, Name, Refusal};
 use muster_proto::v1;
 
@@ -33,6 +33,26 @@ impl Api {
             .read(|core| core.has(Feature::WebhooksCheckedOnDelivery) && core.has_worker_with_label(&label))
     }
 
+    /// Returns the webhooks that `rule` may name: those that this node defines for the tenant, and those of its
+    /// destinations that another node can deliver or that the stored rule already has.
+    fn accepted_webhooks(&self, tenant: &Name, rule: &v1::AlertRule) -> Vec<Name> {
+        let stored = self.raft().read(|core| {
+            let id = core.tenant_id(tenant)?;
+            let row = core.alert_rules(id).find(|row| *row.rule.name == *rule.name)?;
+            Some(row.rule.notify.clone())
+        });
+        let stored = stored.unwrap_or_default();
+        let mut names = self.webhook_names(tenant);
+        for destination in rule.notify.iter().take(ALERT_DESTINATIONS_MAX) {
+            let name = Name::from(destination.webhook.as_str());
+            let is_stored = stored.contains(&AlertDestination::Webhook(name.clone()));
+            if !names.contains(&name) && (is_stored || self.can_deliver(tenant, &name)) {
+                names.push(name);
+            }
+        }
+        names
+    }
+
     async fn change_alert_rule(&self, caller: Caller, name: &str, action: AlertAction) -> Result<(), Error> {
         let command = AlertCommand {
             tenant: caller.tenant.clone(),
@@ -47,8 +67,12 @@ impl Api {
         caller: Caller,
         request: v1::SetAlertRuleRequest,
     ) -> Result<v1::SetAlertRuleResponse, Error> {
-        let rule = rule::validated(request.rule.unwrap_or_default(), &self.webhook_names(&caller.tenant));
-        let rule = rule.map_err(|violation| violation.within("rule"))?;
+        let rule = request.rule.unwrap_or_default();
+        if rule.notify.iter().any(|destination| !destination.webhook.is_empty()) {
+            self.linearize(caller.deadline).await?;
+        }
+        let webhooks = self.accepted_webhooks(&caller.tenant, &rule);
+        let rule = rule::validated(rule, &webhooks).map_err(|violation| violation.within("rule"))?;
         self.change_alert_rule(caller, &rule.name.clone(), AlertAction::Set(rule))
             .await?;
         Ok(v1::SetAlertRuleResponse {})
