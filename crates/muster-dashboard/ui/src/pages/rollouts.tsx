@@ -121,6 +121,7 @@ const facts = (rollout: Rollout): Fact[] => {
     ['Automatic rollback', rollout.automatic ? `Triggered: more than ${rollout.maxFailurePercent}% of the attempts failed` : state === 'active' && threshold],
     ['Started', `${formatTime(rollout.startedAt)} (${ago(rollout.startedAt)})`],
     [state === 'promoted' ? 'Promoted' : 'Rolled back', rollout.endedAt && `${formatTime(rollout.endedAt)} (${ago(rollout.endedAt)})`],
+    ['Results', state !== 'active' && `Attempts after the ${state === 'promoted' ? 'promotion' : 'rollback'} are not counted`],
     ['Builds rolled back earlier', rollout.rejectedBuilds?.join(', ')],
   ];
 };
