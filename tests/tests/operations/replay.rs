@@ -245,3 +245,50 @@ async fn redrive_command_reports_the_quota_that_it_waits_for() {
         .await
         .assert_failure(&["is waiting: ", "quota"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bulk_replay_skips_a_job_if_a_newer_one_runs_during_the_replay() {
+    let (server, node) = start().await;
+    for (kind, changes_leader) in [("steady", false), ("failover", true)] {
+        let job = |key: &str| json!({ "kind": kind, "unique": { "key": key } });
+        let originals = node.enqueue(["first", "updated", "cancelled"].map(job)).await;
+        node.run(kind, None).await;
+        let request = json!({ "jobs": { "kind": kind }, "rate": { "count": 1, "period": "600s" } });
+        let id = node.call("ReplayService/StartReplay", request).await["id"].take();
+        let progress = async || {
+            let all = list(&node.call("DeadJobService/ListRedrives", json!({})).await["redrives"]);
+            all.into_iter().find(|replay| replay["id"] == id)
+        };
+        eventually("the first job is replayed", TIMEOUT, async || {
+            progress().await.filter(|replay| number(&replay["revived"]) == 1)
+        })
+        .await;
+
+        let newer = node.enqueue(["updated", "cancelled"].map(job)).await;
+        node.call("JobService/CancelJob", json!({ "id": newer[1] })).await;
+        assert_eq!(node.run(kind, None).await.len(), 2);
+        // These jobs push the newer job beyond the first read of the history.
+        for _ in 0..2 {
+            node.enqueue(vec![json!({ "kind": kind }); 60]).await;
+            node.run(kind, None).await;
+        }
+        if changes_leader {
+            server.change_leader_gracefully().await.unwrap();
+        }
+        advance(&server, 11 * MINUTE).await;
+
+        let copy = eventually("another job is replayed", TIMEOUT, async || {
+            node.run(kind, None).await.pop()
+        })
+        .await;
+        assert_eq!(copy["metadata"]["muster-replay-of"], originals[2], "{kind}");
+        let replay = eventually("the replay finishes", TIMEOUT, async || {
+            progress().await.filter(|replay| replay.get("endedAt").is_some())
+        })
+        .await;
+        let skipped = &replay["skipped"][0];
+        assert_eq!(skipped["reason"], "JOB_SUPERSEDED", "{replay}");
+        assert_eq!(skipped["jobId"], originals[1], "{replay}");
+        assert!(skipped["message"].as_str().unwrap().contains(&newer[0]), "{replay}");
+    }
+}

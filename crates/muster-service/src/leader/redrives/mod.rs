@@ -4,6 +4,7 @@
 //! Its position is replicated, so that the next leader continues from there.
 
 mod order;
+mod recent;
 mod superseded;
 
 use std::collections::HashMap;

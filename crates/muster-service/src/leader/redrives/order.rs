@@ -13,6 +13,7 @@ use std::sync::Arc;
 use muster_core::{JobFilter, JobId, JobRow, RedriveRow, Seen};
 use muster_store::{HistoryCursor, StateStore};
 
+use super::recent::Recent;
 use super::superseded::{Key, Newest, key_of, later_run};
 use crate::services::jobs::list::HISTORY_BUDGET;
 
@@ -53,8 +54,9 @@ pub(super) struct Sorting {
     /// Whether jobs that were enqueued later were dropped to stay within [`SORTED_MAX`], so that another scan is
     /// needed.
     truncated: bool,
-    /// The newest matching job for each unique key in `jobs`.
+    /// The newest job for each unique key in `jobs`, among the matching jobs and those that `recent` has found.
     newest: Newest,
+    recent: Recent,
     cursor: Option<HistoryCursor>,
     phase: Phase,
 }
@@ -111,6 +113,9 @@ impl Sorting {
             if next.is_none() {
                 self.finish_scan();
             }
+            return Ok(None);
+        }
+        if !self.newest.is_empty() && !self.recent.scan(store, row, &mut self.newest)? {
             return Ok(None);
         }
         let (mut jobs, mut position) = (Vec::new(), row.seen);

@@ -1,7 +1,7 @@
-//! Finds the jobs that a bulk replay skips because it also matches a more recent job: a later run of the same job, or a
+//! Finds the jobs that a bulk replay skips because of a more recent job: a later run of the same job, or a
 //! newer job with the same unique key.
 //!
-//! The result depends only on the history and the filter, so a new leader reaches the same result.
+//! The result depends only on the history and the replay's stored row, so a new leader reaches the same result.
 
 use std::collections::HashMap;
 
