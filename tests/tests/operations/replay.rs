@@ -154,8 +154,8 @@ async fn replay_command_fails_if_jobs_are_purged_before_replay() {
 }
 
 /// Replays the jobs of a kind that are in these states, and asserts that only the job `latest` runs again and that
-/// `superseded` jobs are reported as skipped.
-async fn assert_replays_only(node: &Node, kind: &str, states: &str, latest: &str, superseded: u64) {
+/// `superseded` jobs are reported as skipped, with a message that contains `rule`.
+async fn assert_replays_only(node: &Node, kind: &str, states: &str, latest: &str, superseded: u64, rule: &str) {
     let arguments = [
         "job", "replay", "--kind", kind, "--state", states, "--yes", "-o", "json",
     ];
@@ -169,6 +169,8 @@ async fn assert_replays_only(node: &Node, kind: &str, states: &str, latest: &str
     assert_eq!(replay["revived"], 1, "{kind}: {replay}");
     assert_eq!(replay["skipped"][0]["reason"], "JOB_SUPERSEDED", "{kind}: {replay}");
     assert_eq!(replay["skipped"][0]["jobs"], superseded, "{kind}: {replay}");
+    let message = replay["skipped"][0]["message"].as_str().unwrap();
+    assert!(message.contains(rule), "{kind}: {message}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -181,20 +183,23 @@ async fn bulk_replay_runs_only_the_newest_job_of_a_unique_key() {
             ids.extend(node.enqueue([job.clone()]).await);
             node.run(kind, None).await;
         }
-        assert_replays_only(&node, kind, "succeeded", &ids[2], 2).await;
+        assert_replays_only(&node, kind, "succeeded", &ids[2], 2, "has the same unique key").await;
 
         // A replay of the oldest job is enqueued last, but has the oldest payload.
         node.call("ReplayService/ReplayJobs", json!({ "ids": [ids[0]] })).await;
         node.run(kind, None).await;
-        assert_replays_only(&node, kind, "succeeded", &ids[2], 4).await;
+        assert_replays_only(&node, kind, "succeeded", &ids[2], 4, "has the same unique key").await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bulk_replay_runs_only_the_latest_matching_run_of_a_job() {
     let (_server, node) = start().await;
-    for (kind, ordering_key) in [("plain", ""), ("ordered", "account")] {
-        let job = json!({ "kind": kind, "orderingKey": ordering_key, "maxAttempts": 1 });
+    for (kind, ordering_key) in [("plain", ""), ("ordered", "account"), ("unique", "")] {
+        let mut job = json!({ "kind": kind, "orderingKey": ordering_key, "maxAttempts": 1 });
+        if kind == "unique" {
+            job["unique"] = json!({ "key": "doc" });
+        }
         let mut runs = node.enqueue([job]).await;
         for _ in 0..2 {
             node.run(kind, Some("Broken")).await;
@@ -202,8 +207,8 @@ async fn bulk_replay_runs_only_the_latest_matching_run_of_a_job() {
             runs.push(redriven["job"]["id"].as_str().unwrap().to_owned());
         }
         node.run(kind, None).await;
-        assert_replays_only(&node, kind, "dead,succeeded", &runs[2], 2).await;
-        assert_replays_only(&node, kind, "dead", &runs[1], 1).await;
+        assert_replays_only(&node, kind, "dead,succeeded", &runs[2], 2, "is a later run").await;
+        assert_replays_only(&node, kind, "dead", &runs[1], 1, "is a later run").await;
     }
 }
 

@@ -178,8 +178,11 @@ errors! {
         ) facts(job = job, workflow = workflow);
     }
     JobSuperseded "JOB_SUPERSEDED" FailedPrecondition {
-        JobSuperseded { job: JobId, by: JobId } =>
-            ("the filter also matches job {by}, which is a later run of job {job} or a newer job with its unique key")
+        SupersededByRun { job: JobId, by: JobId } =>
+            ("job {by} is a later run of job {job} and also matches the filter")
+            facts(job = job, by = by);
+        SupersededByKey { job: JobId, by: JobId } =>
+            ("job {by} is newer than job {job} and has the same unique key")
             facts(job = job, by = by);
     }
     JobNotWaiting "JOB_NOT_WAITING" FailedPrecondition {

@@ -188,18 +188,17 @@ impl Api {
         for Candidate {
             position,
             job,
-            superseded_by,
+            superseded,
         } in page.jobs
         {
             // A superseded job never starts a new part, because it can share its position with the previous job.
-            if let Some(by) = superseded_by {
-                let job = job.spec.id;
+            if superseded.is_some() {
                 visits.push(Visit {
                     position,
-                    job,
+                    job: job.spec.id,
                     round: 0,
                     spec: None,
-                    skipped: Some(Error::JobSuperseded { job, by }),
+                    skipped: superseded,
                 });
                 continue;
             }

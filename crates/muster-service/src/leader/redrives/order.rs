@@ -15,6 +15,7 @@ use muster_store::{HistoryCursor, StateStore};
 
 use super::recent::Recent;
 use super::superseded::{Key, Newest, key_of, later_run};
+use crate::errors::Error;
 use crate::services::jobs::list::HISTORY_BUDGET;
 
 /// The maximum number of jobs that a bulk redrive sorts in memory at a time. A larger redrive
@@ -42,8 +43,8 @@ pub(super) struct Candidate {
     /// The position that the redrive has reached once the job is processed.
     pub(super) position: Seen,
     pub(super) job: Arc<JobRow>,
-    /// The more recent job because of which this job must be skipped.
-    pub(super) superseded_by: Option<JobId>,
+    /// The reason to skip this job, if a more recent job supersedes it.
+    pub(super) superseded: Option<Error>,
 }
 
 /// The leader's progress in sorting the jobs of a bulk redrive's second pass into their original enqueue order.
@@ -127,15 +128,15 @@ impl Sorting {
                 let Some(job) = store.history_job(*id)?.filter(|job| filter.fits_ended(job)) else {
                     continue;
                 };
-                let superseded_by = match latest.or_else(|| self.newest.with_key_of(&job)) {
-                    Some(newest) => (newest != *id).then_some(newest),
-                    None => later_run(store, &filter, &job)?,
+                let superseded = match latest {
+                    Some(by) => Some(Error::SupersededByRun { job: *id, by }),
+                    None => later_run(store, &filter, &job)?.or_else(|| self.newest.newer_than(&job)),
                 };
                 latest = latest.or(Some(*id));
                 jobs.push(Candidate {
                     position,
                     job,
-                    superseded_by,
+                    superseded,
                 });
             }
         }
@@ -194,7 +195,7 @@ fn unordered(store: &StateStore, row: &RedriveRow, most: usize, newest_only: boo
     for job in found {
         jobs.push(Candidate {
             position: position(job.changed_index, job.sequence),
-            superseded_by: later_run(store, &filter, &job)?,
+            superseded: later_run(store, &filter, &job)?,
             job,
         });
     }

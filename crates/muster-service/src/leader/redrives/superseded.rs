@@ -8,6 +8,8 @@ use std::collections::HashMap;
 use muster_core::{JobFilter, JobId, JobRow, Name};
 use muster_store::StateStore;
 
+use crate::errors::Error;
+
 /// A unique key with its scope within a tenant: the job kind and the key.
 pub(super) type Key = (Name, Name);
 
@@ -43,14 +45,15 @@ impl Newest {
         }
     }
 
-    /// Returns the newest job with the unique key of `job`, which can be `job` itself.
-    pub(super) fn with_key_of(&self, job: &JobRow) -> Option<JobId> {
-        self.0.get(&key_of(job)?)?.map(|(_, id)| id)
+    /// Returns the reason to skip `job` if another job is the newest with its unique key.
+    pub(super) fn newer_than(&self, job: &JobRow) -> Option<Error> {
+        let (_, by) = (*self.0.get(&key_of(job)?)?)?;
+        (by != job.spec.id).then_some(Error::SupersededByKey { job: job.spec.id, by })
     }
 }
 
-/// Follows the redrives of `job`, and returns the first that matches `filter`. Blocks on the disk.
-pub(super) fn later_run(store: &StateStore, filter: &JobFilter, job: &JobRow) -> muster_store::Result<Option<JobId>> {
+/// Follows the redrives of `job`, and returns the reason to skip it if one of them matches `filter`. Blocks on the disk.
+pub(super) fn later_run(store: &StateStore, filter: &JobFilter, job: &JobRow) -> muster_store::Result<Option<Error>> {
     let (mut previous, mut next) = (job.spec.id, job.redriven_as);
     while let Some(id) = next {
         // The id of a deleted redrive may have been reused for an unrelated job.
@@ -58,7 +61,10 @@ pub(super) fn later_run(store: &StateStore, filter: &JobFilter, job: &JobRow) ->
             break;
         };
         if filter.fits_ended(&run) {
-            return Ok(Some(id));
+            return Ok(Some(Error::SupersededByRun {
+                job: job.spec.id,
+                by: id,
+            }));
         }
         // Reused ids can also form a cycle, which can only lead back to the first job.
         (previous, next) = (id, run.redriven_as.filter(|next| *next != job.spec.id));
