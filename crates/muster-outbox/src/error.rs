@@ -70,6 +70,16 @@ impl Error {
         self.has_state(&SqlState::LOCK_NOT_AVAILABLE)
     }
 
+    /// Returns true if a single row may have caused a statement to fail, through a trigger, a constraint or a policy. A
+    /// trigger can raise any SQLSTATE, so only the classes that describe the server or the session are excluded.
+    pub(crate) fn is_row_failure(&self) -> bool {
+        let Self::Database(error) = self else { return false };
+        // Connection exception, invalid transaction state, insufficient resources, operator intervention, and system error.
+        error
+            .code()
+            .is_some_and(|state| !matches!(state.code().get(..2), Some("08" | "25" | "53" | "57" | "58")))
+    }
+
     /// Returns true if PostgreSQL could not convert text to UTF-8.
     pub(crate) fn is_conversion_failure(&self) -> bool {
         self.has_state(&SqlState::UNTRANSLATABLE_CHARACTER) || self.has_state(&SqlState::CHARACTER_NOT_IN_REPERTOIRE)

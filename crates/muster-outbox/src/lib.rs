@@ -13,6 +13,7 @@
 
 mod backend;
 mod batch;
+mod bisection;
 mod cluster;
 mod database;
 mod error;

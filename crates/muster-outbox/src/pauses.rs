@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::batch::{Failure, Outcome};
+use crate::batch::Outcome;
 use crate::metrics;
+use crate::session::Blocked;
 
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -51,7 +52,7 @@ impl Pauses {
 
     /// Starts a backoff for tenants whose outbox rows could not be deleted or updated, so that the rows are not sent in
     /// a tight loop.
-    pub(crate) fn record_blocked(&mut self, tenants: Vec<(String, Failure)>) {
+    pub(crate) fn record_blocked(&mut self, tenants: Blocked) {
         for (tenant, failure) in tenants {
             self.record(&tenant, &[Outcome::Deferred(failure)]);
         }

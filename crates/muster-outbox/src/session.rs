@@ -5,11 +5,14 @@ use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use tokio::sync::Mutex;
+use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
 use crate::backend::{Backend, Parameter};
 use crate::batch::{Batch, ClaimTime, ENCODING_INVALID, Failure, Outcome, Texts};
+use crate::bisection::Bisection;
 use crate::settings::Server;
 use crate::{Database, Error, Table, metrics, row_security};
 
@@ -20,6 +23,8 @@ const PURGE_ROWS_MAX: i64 = 10_000;
 /// The interval at which the outbox relay queries its table, to update its metrics and to prove to PostgreSQL that it
 /// is alive.
 const HEARTBEAT: Duration = Duration::from_secs(1);
+/// How long the relay waits before it tries again to mark rows as sent, after one of them raised an error.
+const RECOVERY_PAUSE: Duration = Duration::from_secs(2);
 
 /// The timeouts that make PostgreSQL release the lock of a relay that is frozen or unreachable. They must apply between
 /// transactions, so they are the only settings of the whole session.
@@ -75,7 +80,15 @@ pub(crate) struct Session {
     /// True if the database may hold records of earlier batches (claims) whose rows have yet to be marked as possibly
     /// sent.
     needs_recovery: AtomicBool,
+    /// The earliest time of the next recovery.
+    next_recovery: Mutex<Instant>,
 }
+
+/// An outbox row that must be deleted or updated: its tenant, and its sequence number and outcome.
+type Change<'a> = (&'a str, (i64, &'a Outcome));
+
+/// The tenants that have a row that could not be deleted or updated, each with the first cause.
+pub(crate) type Blocked = BTreeMap<String, Failure>;
 
 /// The outcomes of a batch of outbox rows, by sequence number, as parameters for the statement that records them
 /// (`settle.sql`).
@@ -87,9 +100,29 @@ struct Settlement {
     rejected: Vec<i64>,
     reasons: Vec<String>,
     messages: Vec<String>,
+    /// The rows that remain claimed because they raised an error. `None` keeps the whole claim.
+    still_claimed: Option<Vec<i64>>,
 }
 
 impl Settlement {
+    /// Counts and logs the `changes` that were written, and adds the tenants of the other rows to `blocked`.
+    fn report(&self, changes: &[Change<'_>], locked: &HashSet<i64>, protected: &HashSet<i64>, blocked: &mut Blocked) {
+        let pending: HashSet<i64> = locked.union(protected).copied().collect();
+        metrics::count_relayed(self.confirmed.iter().filter(|seq| !pending.contains(*seq)).count());
+        self.log_set_aside(&pending);
+        for &(tenant, (seq, _)) in changes {
+            if !pending.contains(&seq) || blocked.contains_key(tenant) {
+                continue;
+            }
+            let failure = if locked.contains(&seq) {
+                Failure::new("ROW_LOCKED", "an open transaction has locked a row of the outbox")
+            } else {
+                protected_row(seq, "a row-level security policy or a trigger skips the row")
+            };
+            blocked.insert(tenant.to_owned(), failure);
+        }
+    }
+
     /// Logs the number of rejected rows and the first error for each reason, except for the rows that remain `pending`.
     fn log_set_aside(&self, pending: &HashSet<i64>) {
         let mut reasons: BTreeMap<&str, (usize, &str)> = BTreeMap::new();
@@ -102,6 +135,11 @@ impl Settlement {
             tracing::warn!(rows, reason, error, "rows were set aside; see `muster outbox list`");
         }
     }
+}
+
+fn protected_row(seq: i64, cause: &str) -> Failure {
+    let message = format!("cannot delete or update the row with seq {seq}: {cause}");
+    Failure::new("ROW_PROTECTED", message)
 }
 
 impl Session {
@@ -119,6 +157,7 @@ impl Session {
             table: table.clone(),
             retention,
             needs_recovery: AtomicBool::new(false),
+            next_recovery: Mutex::new(Instant::now()),
             backend,
         };
         // These statements change nothing, but reveal a missing policy or privilege before any row is sent.
@@ -149,11 +188,30 @@ impl Session {
         self.backend.batch_execute(&self.table.sql(UNLOCK)).await
     }
 
-    /// Marks the outbox rows that earlier, unfinished batches may have sent to the cluster. No batch may be in flight.
+    /// Marks the outbox rows that earlier, unfinished batches may have sent to the cluster, and removes their claims.
+    /// Rows that are locked or cannot be updated remain claimed. No batch may be in flight.
     async fn recover(&self) -> Result<(), Error> {
-        let sql = self.table.sql(include_str!("recover.sql"));
-        let remaining = self.backend.execute(&sql, &[]).await?;
-        self.needs_recovery.store(remaining > 0, Ordering::Relaxed);
+        let recover = self.table.sql(include_str!("recover.sql"));
+        let mark = self.table.sql(include_str!("mark.sql"));
+        let unmarked = self.backend.query(&recover, &[]).await?;
+        let mut rows: Vec<(&str, i64)> = Vec::with_capacity(unmarked.len());
+        for row in &unmarked {
+            rows.push((row.try_get(0)?, row.try_get(1)?));
+        }
+        let mut bisection = Bisection::new(&rows);
+        while let Some(part) = bisection.next_part() {
+            let seqs: Vec<i64> = part.iter().map(|row| row.1).collect();
+            let parameters: [Parameter<'_>; 1] = [(&seqs, Type::INT8_ARRAY)];
+            if let Err(error) = self.backend.execute(&mark, &parameters).await {
+                if !error.is_row_failure() {
+                    return Err(error);
+                }
+                bisection.split(part);
+                *self.next_recovery.lock().await = Instant::now() + RECOVERY_PAUSE;
+            }
+        }
+        let has_remaining = !rows.is_empty() && self.backend.execute(&recover, &[]).await? > 0;
+        self.needs_recovery.store(has_remaining, Ordering::Relaxed);
         Ok(())
     }
 
@@ -199,7 +257,10 @@ impl Session {
         sending: Option<&Batch>,
     ) -> Result<Option<Batch>, Error> {
         if sending.is_none() && self.needs_recovery.load(Ordering::Relaxed) {
-            self.recover().await?;
+            let next_recovery: Instant = *self.next_recovery.lock().await;
+            if next_recovery <= Instant::now() {
+                self.recover().await?;
+            }
         }
         let sending = sending.iter().flat_map(|batch| &batch.entries);
         let sending: Vec<i64> = sending.map(|entry| entry.seq).collect();
@@ -251,52 +312,83 @@ impl Session {
     }
 
     /// Writes the outcomes of a batch to the outbox table, and removes the record that the batch is being sent. Rows
-    /// without an outcome remain pending, as do rows that are locked or protected. Returns the tenants of the locked
-    /// and protected rows, each with the cause.
-    pub(crate) async fn settle(&self, batch: &Batch, outcomes: &[Outcome]) -> Result<Vec<(String, Failure)>, Error> {
+    /// without an outcome remain pending, as do rows that are locked or protected.
+    pub(crate) async fn settle(&self, batch: &Batch, outcomes: &[Outcome]) -> Result<Blocked, Error> {
+        let mut changes: Vec<Change<'_>> = Vec::with_capacity(outcomes.len());
+        for (entry, outcome) in batch.entries.iter().zip(outcomes) {
+            if !matches!(outcome, Outcome::Deferred(_) | Outcome::Skipped) {
+                changes.push((entry.tenant.as_str(), (entry.seq, outcome)));
+            }
+        }
+        let mut rows = self.settlement(batch.claim, &changes);
+        rows.still_claimed = Some(Vec::new());
+        // Finding the locked rows requires locking all others, so it is done only after a conflict.
+        let result = match self.record(&rows, false).await {
+            Err(error) if error.is_lock_timeout() => self.record(&rows, true).await,
+            result => result,
+        };
+        let mut blocked = Blocked::new();
+        match result {
+            Ok((locked, protected)) => rows.report(&changes, &locked, &protected, &mut blocked),
+            Err(error) if error.is_row_failure() => blocked = self.settle_in_parts(batch.claim, &changes).await?,
+            Err(error) => return Err(error),
+        }
+        self.needs_recovery.fetch_or(!blocked.is_empty(), Ordering::Relaxed);
+        Ok(blocked)
+    }
+
+    /// Writes the outcomes of a batch in which a row raises an error. Only the last statement removes the claim, so the
+    /// remaining rows count as sent if the relay dies before it.
+    async fn settle_in_parts(&self, claim: i64, changes: &[Change<'_>]) -> Result<Blocked, Error> {
+        let mut blocked = Blocked::new();
+        let mut still_claimed: Vec<i64> = Vec::new();
+        let mut bisection = Bisection::new(changes);
+        while let Some(part) = bisection.next_part() {
+            let rows = self.settlement(claim, part);
+            match self.record(&rows, true).await {
+                Ok((locked, protected)) => rows.report(part, &locked, &protected, &mut blocked),
+                Err(error) if !error.is_row_failure() => return Err(error),
+                Err(error) => {
+                    if !bisection.split(part) {
+                        let (tenant, (seq, _)) = part[0];
+                        let failure = protected_row(seq, &error.to_string());
+                        blocked.entry(tenant.to_owned()).or_insert(failure);
+                        still_claimed.extend(rows.confirmed.iter().chain(&rows.unknown));
+                    }
+                }
+            }
+        }
+        let mut rest = self.settlement(claim, &[]);
+        rest.still_claimed = Some(still_claimed);
+        self.record(&rest, false).await?;
+        Ok(blocked)
+    }
+
+    /// Converts changes to the parameters of a statement that keeps the claim.
+    fn settlement(&self, claim: i64, changes: &[Change<'_>]) -> Settlement {
         let mut rows = Settlement {
-            claim: batch.claim,
+            claim,
             ..Settlement::default()
         };
-        for (entry, outcome) in batch.entries.iter().zip(outcomes) {
+        for &(_, (seq, outcome)) in changes {
             match outcome {
-                Outcome::Confirmed => rows.confirmed.push(entry.seq),
-                Outcome::Unknown(_) => rows.unknown.push(entry.seq),
+                Outcome::Confirmed => rows.confirmed.push(seq),
+                Outcome::Unknown(_) => rows.unknown.push(seq),
                 Outcome::Rejected(failure) => {
-                    rows.rejected.push(entry.seq);
+                    rows.rejected.push(seq);
                     rows.reasons.push(self.storable(&failure.reason));
                     rows.messages.push(self.storable(&failure.message));
                 }
                 Outcome::Deferred(_) | Outcome::Skipped => {}
             }
         }
-        // Finding the locked rows requires locking all others, so it is done only after a conflict.
-        let (locked, protected) = match self.record(&rows, false).await {
-            Err(error) if error.is_lock_timeout() => self.record(&rows, true).await?,
-            result => result?,
-        };
-        let pending: HashSet<i64> = locked.union(&protected).copied().collect();
-        metrics::count_relayed(rows.confirmed.iter().filter(|seq| !pending.contains(*seq)).count());
-        rows.log_set_aside(&pending);
-        self.needs_recovery.fetch_or(!pending.is_empty(), Ordering::Relaxed);
-        let blocked = batch.by_tenant().filter_map(|entries| {
-            let entry = entries.iter().find(|entry| pending.contains(&entry.seq))?;
-            let failure = if locked.contains(&entry.seq) {
-                Failure::new("ROW_LOCKED", "an open transaction has locked a row of the outbox")
-            } else {
-                let message =
-                    "a row-level security policy or a trigger prevents the relay from deleting or updating a row";
-                Failure::new("ROW_PROTECTED", message)
-            };
-            Some((entry.tenant.clone(), failure))
-        });
-        Ok(blocked.collect())
+        rows
     }
 
     /// Writes a batch's outcomes to the outbox table (`settle.sql`). Returns the sequence numbers of the rows that it
     /// skipped because they are locked, and of the rows that a policy or a trigger protects.
     async fn record(&self, rows: &Settlement, skip_locked: bool) -> Result<(HashSet<i64>, HashSet<i64>), Error> {
-        let parameters: [Parameter<'_>; 7] = [
+        let parameters: [Parameter<'_>; 8] = [
             (&rows.claim, Type::INT8),
             (&rows.confirmed, Type::INT8_ARRAY),
             (&rows.unknown, Type::INT8_ARRAY),
@@ -304,6 +396,7 @@ impl Session {
             (&rows.reasons, Type::TEXT_ARRAY),
             (&rows.messages, Type::TEXT_ARRAY),
             (&skip_locked, Type::BOOL),
+            (&rows.still_claimed, Type::INT8_ARRAY),
         ];
         let row = self.backend.query_one(&self.settle, &parameters).await?;
         let (locked, protected): (Vec<i64>, Vec<i64>) = (row.try_get(1)?, row.try_get(2)?);

@@ -1,12 +1,15 @@
 -- Records the outcomes of a batch. The session appends the final SELECT.
 -- $1: the claim. $2: confirmed rows. $3: rows with an unknown outcome. $4, $5, $6: rejected rows, with their reasons and messages.
 -- $7: whether to skip the rows that other transactions have locked.
+-- $8: further rows that remain claimed, or NULL to keep the whole claim because the statement covers only a part of the batch.
 WITH locked AS MATERIALIZED (
     SELECT seq FROM {table}
     WHERE $7::boolean AND seq = ANY ($2::bigint[] || $3::bigint[] || $4::bigint[])
         AND seq NOT IN (SELECT seq FROM {table} WHERE seq = ANY ($2 || $3 || $4) FOR UPDATE SKIP LOCKED)
 ), claim AS (
-    DELETE FROM {claims} WHERE claim = $1 RETURNING sent_at
+    SELECT sent_at FROM {claims} WHERE claim = $1
+), released AS (
+    DELETE FROM {claims} WHERE claim = $1 AND $8::bigint[] IS NOT NULL
 ), confirmed AS (
     DELETE FROM {table} WHERE seq = ANY ($2) AND seq NOT IN (TABLE locked) RETURNING seq
 ), unknown AS (
@@ -23,5 +26,6 @@ WITH locked AS MATERIALIZED (
 ), remaining AS (
     -- A locked or protected row has not recorded that it was sent, so it remains claimed.
     INSERT INTO {claims} (seqs, sent_at)
-    SELECT array_agg(seq), sent_at FROM (TABLE locked UNION ALL TABLE protected) AS pending, claim WHERE seq <> ALL ($4) GROUP BY sent_at
+    SELECT array_agg(seq), sent_at FROM (TABLE locked UNION ALL TABLE protected UNION ALL SELECT unnest($8)) AS pending, claim
+    WHERE seq <> ALL ($4) GROUP BY sent_at
 )

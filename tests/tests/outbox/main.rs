@@ -4,6 +4,7 @@
 
 mod certificates;
 mod encodings;
+mod failing_rows;
 mod failover;
 mod failures;
 mod harness;
