@@ -57,6 +57,8 @@ impl Cluster {
                 Err(error) => errors.push(error),
             }
         }
+        // The relay recognises a repeated error by its text, which must not depend on the rotation.
+        errors.sort_unstable();
         Err(errors.join("; "))
     }
 

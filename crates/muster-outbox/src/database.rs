@@ -84,7 +84,10 @@ impl Database {
             }
         }
         let describe = |(server, error): &(Server, Error)| format!("{server}: {error}");
-        let message = failures.iter().map(describe).collect::<Vec<_>>().join("; ");
+        let mut descriptions: Vec<String> = failures.iter().map(describe).collect();
+        // The relay recognises a repeated error by its text, which must not depend on the order of the attempts.
+        descriptions.sort_unstable();
+        let message = descriptions.join("; ");
         if failures.iter().any(|(_, error)| error.is_misconfiguration()) {
             return Err(Error::Rejected(message));
         }

@@ -251,3 +251,18 @@ async fn a_relay_that_cannot_reach_the_cluster_does_not_hold_the_lock() {
     outbox.relayed("true").await;
     assert_eq!(assert_ordered(&all_jobs(&outbox.cluster.client().await).await), [1, 2]);
 }
+
+#[tokio::test]
+async fn an_outage_of_all_nodes_is_not_logged_on_every_attempt() {
+    let mut outbox = Outbox::start().await;
+    let relay = outbox.relay();
+    relay.logged("this relay is active").await;
+    outbox.insert_ordered("default", 1, 1, 1).await;
+    outbox.relayed("true").await;
+    let earlier = relay.log().len();
+    outbox.cluster.kill_all();
+    outbox.insert_ordered("default", 2, 2, 1).await;
+    // The relay makes about ten attempts before it releases the lock.
+    relay.logged("no longer active").await;
+    assert_eq!(relay.log()[earlier..].matches("the cluster is unavailable").count(), 1);
+}
