@@ -20,6 +20,7 @@ use crate::Error;
 const ACTIVE: &str = "muster_outbox_active";
 const LAG: &str = "muster_outbox_lag_seconds";
 const SET_ASIDE: &str = "muster_outbox_set_aside_rows";
+const ROW_SECURITY: &str = "muster_outbox_row_security";
 const RELAYED: &str = "muster_outbox_relayed_total";
 const RETRIES: &str = "muster_outbox_retries_total";
 
@@ -32,6 +33,10 @@ pub async fn serve_metrics(address: SocketAddr) -> Result<(), Error> {
     describe_gauge!(ACTIVE, "1 if this relay is the active one, otherwise 0");
     describe_gauge!(LAG, "Age of the oldest pending row");
     describe_gauge!(SET_ASIDE, "Rows that have been set aside");
+    describe_gauge!(
+        ROW_SECURITY,
+        "1 if row-level security applies to the relay, otherwise 0"
+    );
     describe_counter!(RELAYED, "Rows whose jobs the cluster has confirmed");
     describe_counter!(RETRIES, "Times that a temporary error delayed a tenant's rows");
     count_relayed(0);
@@ -67,11 +72,16 @@ pub(crate) fn set_active(is_active: bool) {
     gauge!(ACTIVE).set(u8::from(is_active));
 }
 
-/// Sets the metrics for an outbox relay that has no database connection: it is inactive, and its lag and number of
-/// failed rows are unknown.
+/// Sets the metrics for an outbox relay that has no database connection: it is inactive, and the other gauges are
+/// unknown.
 pub(crate) fn set_disconnected() {
     gauge!(ACTIVE).set(0);
+    gauge!(ROW_SECURITY).set(f64::NAN);
     set_table(f64::NAN, f64::NAN);
+}
+
+pub(crate) fn set_row_security(applies: bool) {
+    gauge!(ROW_SECURITY).set(u8::from(applies));
 }
 
 pub(crate) fn set_table(lag_seconds: f64, set_aside_rows: f64) {

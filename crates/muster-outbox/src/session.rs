@@ -227,6 +227,7 @@ impl Session {
                     "row-level security applies to the relay; rows that it hides are neither sent nor measured"
                 );
             }
+            metrics::set_row_security(!tables.is_empty());
             reported = tables;
             let row = self.backend.query_one(&self.measure, &[]).await?;
             metrics::set_table(row.try_get(0)?, row.try_get::<_, i64>(1)? as f64);

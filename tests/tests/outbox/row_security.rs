@@ -86,3 +86,14 @@ async fn rows_that_a_policy_protects_from_deletion_are_reported_and_retained_onc
     assert_eq!(outbox.count("muster_outbox_relayed").await, 2);
     assert_eq!(assert_ordered(&all_jobs(&outbox.cluster.client().await).await), [1, 2]);
 }
+
+#[tokio::test]
+async fn a_gauge_shows_whether_row_security_applies() {
+    let outbox = start().await;
+    outbox.sql("CREATE POLICY relay ON muster_outbox USING (false)").await;
+    let relay = outbox.relay_to(&outbox.postgres.url("relay"), &[]);
+    let gauge = "muster_outbox_row_security";
+    relay.metric_reaches(gauge, |applies| applies > 0.0).await;
+    outbox.sql("ALTER TABLE muster_outbox DISABLE ROW LEVEL SECURITY").await;
+    relay.metric_reaches(gauge, |applies| applies < 1.0).await;
+}
