@@ -80,7 +80,7 @@ impl Relay {
                     error = database.failed_over(session.server()) => Err(error),
                 }
             };
-            match result.await {
+            match Box::pin(result).await {
                 Ok(()) => {}
                 Err(error @ Error::SharedSession(_)) => return Err(error),
                 Err(error) if !self.has_started && error.is_misconfiguration() => return Err(error),

@@ -163,7 +163,7 @@ pub(crate) async fn run(global: Global, verb: Verb) -> Result<(), Failure> {
                 muster_outbox::serve_metrics(address).await.map_err(failed)?;
             }
             let relay = muster_outbox::run_relay(database, outbox.table.table, retain, cluster, shutdown_signal());
-            Box::pin(relay).await.map_err(failed)?;
+            relay.await.map_err(failed)?;
         }
         Verb::List { outbox, reason, limit } => {
             let failed = |error| failure("list the rows", &error);
