@@ -37,7 +37,7 @@ const TIMEOUTS: &str = "SET idle_session_timeout = '10s'; SET tcp_user_timeout =
 const LOCK: &str = "SELECT pg_try_advisory_lock(1836413812, '{table}'::regclass::oid::integer)";
 const UNLOCK: &str = "UNLISTEN \"{name}\"; SELECT pg_advisory_unlock(1836413812, '{table}'::regclass::oid::integer)";
 
-const CLAIM: &str = concat!(include_str!("tenants.sql"), include_str!("claim.sql"));
+const CLAIM: &str = concat!(include_str!("session/tenants.sql"), include_str!("session/claim.sql"));
 
 const READ_TEXT: &str =
     "SELECT seq, kind, queue, ordering_key, payload::text, options::text FROM {table} WHERE seq = ANY ($1)";
@@ -51,7 +51,7 @@ const PURGE: &str = "
 /// The query for the age of the oldest pending outbox row and the number of failed rows. It subtracts epoch seconds,
 /// because PostgreSQL cannot subtract an infinite timestamp, which a row may contain.
 const MEASURE: &str = concat!(
-    include_str!("tenants.sql"),
+    include_str!("session/tenants.sql"),
     "SELECT greatest(extract(epoch FROM clock_timestamp()) - extract(epoch FROM min(created_at)), 0)::float8,
         (SELECT count(*) FROM {table} WHERE error_reason IS NOT NULL)
     FROM tenants"
@@ -120,8 +120,8 @@ impl Session {
     /// Marks the outbox rows that earlier, unfinished batches may have sent to the cluster, and removes their claims.
     /// Rows that are locked or cannot be updated remain claimed. No batch may be in flight.
     async fn recover(&self) -> Result<(), Error> {
-        let recover = self.table.sql(include_str!("recover.sql"));
-        let mark = self.table.sql(include_str!("mark.sql"));
+        let recover = self.table.sql(include_str!("session/recover.sql"));
+        let mark = self.table.sql(include_str!("session/mark.sql"));
         let unmarked = self.backend.query(&recover, &[]).await?;
         let mut rows: Vec<(&str, i64)> = Vec::with_capacity(unmarked.len());
         for row in &unmarked {

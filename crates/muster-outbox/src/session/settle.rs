@@ -84,12 +84,7 @@ fn protected_row(seq: i64, cause: &str) -> Failure {
 
 /// Returns the statement that records a batch's outcomes, with placeholders for the table names.
 pub(super) fn statement(retains: bool) -> String {
-    [
-        include_str!("../settle.sql"),
-        if retains { RETAIN } else { "" },
-        SETTLED,
-    ]
-    .concat()
+    [include_str!("settle.sql"), if retains { RETAIN } else { "" }, SETTLED].concat()
 }
 
 impl Session {
