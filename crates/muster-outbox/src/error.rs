@@ -7,7 +7,7 @@ use rustls::{AlertDescription, CertificateError};
 use tokio_postgres::error::SqlState;
 
 /// Parts of the messages with which PgBouncer rejects a login. It reports these errors and outages with the same
-/// SQLSTATE, also when it forwards an error from PostgreSQL.
+/// SQLSTATE, even when it forwards an error from PostgreSQL.
 const POOLER_REJECTIONS: [&str; 9] = [
     "authentication failed",
     "no such user",

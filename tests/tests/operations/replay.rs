@@ -269,7 +269,7 @@ async fn bulk_replay_skips_a_job_if_a_newer_one_runs_during_the_replay() {
         })
         .await;
 
-        // A job that finishes at the instant at which the replay started would belong to the replay.
+        // A job that finishes with the same timestamp as the start of the replay would belong to the replay.
         advance(&server, SECOND).await;
         let newer = node.enqueue(["updated", "cancelled"].map(job)).await;
         node.call("JobService/CancelJob", json!({ "id": newer[1] })).await;

@@ -49,7 +49,7 @@ impl PendingAlerts {
         self.reconnect_until.filter(|end| depends_on_workers && *end > now)
     }
 
-    /// Records a rule's current problems, and removes from `problems` the new ones that must not fire yet.
+    /// Records a rule's current problems, and removes from `problems` the new problems that must not fire yet.
     pub(super) fn withhold(&mut self, row: &AlertRow, now: Timestamp, problems: &mut BTreeMap<Name, String>) {
         if self.grace_end(row, now).is_some() {
             problems.retain(|subject, _| row.is_firing(subject));

@@ -55,7 +55,7 @@ pub(super) struct Sorting {
     /// Whether jobs that were enqueued later were dropped to stay within [`SORTED_MAX`], so that another scan is
     /// needed.
     truncated: bool,
-    /// The newest job for each unique key in `jobs`, among the matching jobs and those that `recent` has found.
+    /// The newest job for each unique key in `jobs`, among the matching jobs and the jobs that `recent` has found.
     newest: Newest,
     recent: Recent,
     cursor: Option<HistoryCursor>,

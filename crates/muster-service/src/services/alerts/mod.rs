@@ -33,8 +33,8 @@ impl Api {
             .read(|core| core.has(Feature::WebhooksCheckedOnDelivery) && core.has_worker_with_label(&label))
     }
 
-    /// Returns the webhooks that `rule` may name: those that this node defines for the tenant, and those of its
-    /// destinations that another node can deliver or that the stored rule already has.
+    /// Returns the webhooks that `rule` may name: the webhooks that this node defines for the tenant, and any of the
+    /// rule's webhooks that another node can deliver or that the stored rule already has.
     fn accepted_webhooks(&self, tenant: &Name, rule: &v1::AlertRule) -> Vec<Name> {
         let stored = self.raft().read(|core| {
             let id = core.tenant_id(tenant)?;
