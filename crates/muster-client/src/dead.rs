@@ -101,7 +101,7 @@ pub struct NewRedrive {
     /// Selects the finished jobs to redrive. If no states are given, dead jobs are selected. The pagination fields are
     /// ignored.
     pub jobs: JobSearch,
-    /// Maximum rate at which to redrive jobs. `None` means unlimited. A `burst` of 0 means the jobs of one second.
+    /// Maximum rate at which to redrive jobs. `None` means unlimited.
     pub rate: Option<RateLimit>,
     /// The maximum number of jobs to redrive; 0 means all. Jobs without an ordering key are taken first, starting with the most recently
     /// finished. The others follow in the order of their original enqueue.

@@ -156,7 +156,7 @@ impl Client {
 
     /// Starts running the finished jobs in `plan` again as new jobs, and returns an ID for [`Client::redrives`] and
     /// [`Client::stop_redrive`]. Jobs that finished after the plan was made are not replayed. A `limit` of 0 replays
-    /// all jobs in the plan. A `rate` with a `burst` of 0 allows bursts of the jobs of one second.
+    /// all jobs in the plan.
     pub async fn start_replay(&self, plan: &ReplayPlan, rate: Option<RateLimit>, limit: u64) -> Result<String> {
         let request = v1::StartReplayRequest {
             jobs: Some(plan.selection.clone()),

@@ -213,31 +213,6 @@ async fn bulk_replay_runs_only_the_latest_matching_run_of_a_job() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bulk_replays_and_redrives_start_with_one_second_of_their_rate() {
-    let (_server, node) = start().await;
-    for (rpc, kind, error) in [
-        ("ReplayService/StartReplay", "replayed", None),
-        ("DeadJobService/StartRedrive", "redriven", Some("Broken")),
-    ] {
-        node.enqueue(vec![json!({ "kind": kind, "maxAttempts": 1 }); 3]).await;
-        node.run(kind, error).await;
-        let request = json!({ "jobs": { "kind": kind }, "rate": { "count": 600, "period": "3600s" } });
-        let id = node.call(rpc, request).await["id"].take();
-        let started = eventually("the first job is enqueued", TIMEOUT, async || {
-            let all = list(&node.call("DeadJobService/ListRedrives", json!({})).await["redrives"]);
-            all.into_iter()
-                .find(|redrive| redrive["id"] == id && number(&redrive["revived"]) > 0)
-        })
-        .await;
-        assert_eq!(
-            (number(&started["revived"]), number(&started["rate"]["burst"])),
-            (1, 1),
-            "{started}"
-        );
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn redrive_command_reports_the_quota_that_it_waits_for() {
     let (_server, node) = start().await;
     node.enqueue(vec![json!({ "kind": "post", "maxAttempts": 1 }); 2]).await;

@@ -1,7 +1,7 @@
 //! Starts, lists and stops bulk redrives.
 
 use bytes::Bytes;
-use muster_core::{DeadCommand, JobFilter, JobState, NewPayload, RateLimit, Redrive, RedriveId, RedriveRow, Skipped};
+use muster_core::{DeadCommand, JobFilter, JobState, NewPayload, Redrive, RedriveId, RedriveRow, Skipped};
 use muster_proto::v1;
 
 use super::merge::merged;
@@ -28,7 +28,7 @@ impl Api {
             return Err(Violation::new(Reason::EnumInvalid, "jobs.states", "succeeded", allowed).into());
         }
         jobs.unrevived = true;
-        let rate = request.rate.as_ref().map(paced);
+        let rate = request.rate.as_ref().map(|rate| validate::rate_limit("rate", rate));
         let settings = self.tenant(&caller.tenant, caller.deadline).await?.settings;
         let payload = match (request.payload, request.merge_json.as_str()) {
             (None, "") => None,
@@ -107,17 +107,6 @@ impl Api {
             .await?;
         Ok(v1::StopRedriveResponse {})
     }
-}
-
-/// Validates the rate of a bulk redrive or replay. The burst defaults to the jobs of one second, so that a long period
-/// does not release its whole count at once.
-pub(super) fn paced(given: &v1::RateLimit) -> Result<RateLimit, Violation> {
-    let mut rate = validate::rate_limit("rate", given)?;
-    if given.burst == 0 {
-        let per_second = (u64::from(rate.count) * 1_000).div_ceil(rate.period);
-        rate.burst = per_second.min(u64::from(rate.count)) as u32;
-    }
-    Ok(rate)
 }
 
 pub(super) fn name(id: RedriveId) -> String {

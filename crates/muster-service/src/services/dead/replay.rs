@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use muster_core::{Command, Core, DeadCommand, Feature, JobId, JobRow, JobState, LogIndex, Redrive, RedriveId, Reply};
 use muster_proto::v1;
 
-use super::redrives::{name, paced};
+use super::redrives::name;
 use crate::admission::pending::count_accepted;
 use crate::admission::search::unless_stale;
 use crate::api::{Api, unexpected};
@@ -36,7 +36,11 @@ impl Api {
             id,
             tenant: caller.tenant.clone(),
             jobs,
-            rate: request.rate.as_ref().map(paced).transpose()?,
+            rate: request
+                .rate
+                .as_ref()
+                .map(|rate| validate::rate_limit("rate", rate))
+                .transpose()?,
             limit: request.limit,
             payload: None,
             replay: true,
