@@ -39,6 +39,7 @@ use crate::rollout::Rollouts;
 use crate::schedule::{ScheduleId, Schedules};
 use crate::session::Session;
 use crate::stats::Stats;
+use crate::step::Steps;
 use crate::storage::dirty::Dirty;
 use crate::storage::row::MetaRow;
 use crate::storage::rows::Rows;
@@ -92,6 +93,7 @@ pub struct Core {
     pub(crate) workflows: Workflows,
     pub(crate) batches: Batches,
     pub(crate) waits: Waits,
+    pub(crate) steps: Steps,
     pub(crate) event_rules: EventRules,
     pub(crate) charts: Charts,
     pub(crate) stats: Stats,
@@ -219,6 +221,7 @@ impl Core {
             workflows: Workflows::default(),
             batches: Batches::default(),
             waits: Waits::default(),
+            steps: Steps::default(),
             event_rules: EventRules::default(),
             charts: Charts::default(),
             stats: Stats::default(),
@@ -267,13 +270,14 @@ impl Core {
     /// Returns the earliest time, on the log's clock, at which a timer is due or other work is pending, so that a
     /// `Tick` command would have an effect.
     pub fn next_due(&self) -> Option<Timestamp> {
-        if self.dispatch.has_work() || self.batches.has_pending_sweep() {
+        if self.dispatch.has_work() || self.batches.has_pending_sweep() || self.steps.orphans.len() > 0 {
             return Some(self.meta.now);
         }
         let others = self.dispatch.first_timer().into_iter().chain(self.unique.first_end());
         let others = others
             .chain(self.long.first_timer())
             .chain(self.waits.first_end())
+            .chain(self.steps.first_due(self.meta.clock_offset))
             .chain(self.rollouts.first_hold());
         self.timers.first().into_iter().chain(others).min()
     }

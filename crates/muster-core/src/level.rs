@@ -248,6 +248,9 @@ features! {
         HeartbeatErrors,
         /// A workflow retry is deduplicated by its request id, which is recorded only if the retry is accepted.
         WorkflowRetryRequests,
+        /// A handler can wait for timers, events, child jobs and signals while its job is suspended. Each step is stored
+        /// in a row of its own, with higher limits.
+        DurableFunctions,
     }
 }
 

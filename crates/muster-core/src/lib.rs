@@ -112,7 +112,10 @@ pub use crate::stats::{
     ALL_TENANTS, BUCKET_BOUNDS, CLUSTER_SERIES_MAX, Counts, Histogram, LastFailure, Minute, NotificationCounts,
     OVERSIZED_BYTES, RecentStats, Resolution, Series, StatsRow, StatsScope, TENANT_SERIES_MAX,
 };
-pub use crate::step::{STEP_NAME_MAX, STEPS_BYTES_MAX, STEPS_MAX, Step, StepReport};
+pub use crate::step::{
+    Envelope, NewSignal, NewStep, NewWait, OpenSteps, OrphanRow, Step, StepCommand, StepId, StepReport, StepRow,
+    StepSource, StepState,
+};
 pub use crate::storage::restore::RestoreError;
 pub use crate::storage::row::*;
 pub use crate::suspect::{Precaution, Suspect};

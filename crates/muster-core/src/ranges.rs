@@ -113,6 +113,23 @@ pub const EVENT_BYTES_MAX: usize = 64 << 20;
 /// The maximum time for which an event is retained for jobs that are enqueued later.
 pub const EVENT_RETENTION_MAX: Millis = 24 * 3_600_000;
 
+/// The maximum number of steps that a job's handler can store or open.
+pub const STEPS_MAX: usize = 1_000;
+/// The maximum size of a step's result or a signal's payload, in bytes.
+pub const STEP_BYTES_MAX: usize = 256 << 10;
+/// The maximum total size of the names, results and errors of a job's steps, in bytes.
+pub const STEPS_BYTES_MAX: usize = 2 << 20;
+/// The maximum length of the name of a step or signal, in bytes.
+pub const STEP_NAME_MAX: usize = 128;
+/// The maximum duration of a step's timer or timeout.
+pub const STEP_WAIT_MAX: Millis = 3_650 * 24 * 3_600_000;
+/// The maximum number of signals that a job stores.
+pub const SIGNALS_MAX: usize = 1_000;
+/// The maximum total size of the names and payloads of a job's signals, in bytes.
+pub const SIGNALS_BYTES_MAX: usize = 1 << 20;
+/// The maximum number of ancestors that wait for a child job.
+pub const CHILD_DEPTH_MAX: usize = 16;
+
 /// The smallest allowed quota on the disk space of a tenant's finished jobs, in bytes.
 pub const HISTORY_QUOTA_MIN: u64 = 64 << 10;
 

@@ -38,17 +38,23 @@ impl Core {
         state
     }
 
-    /// Prepares `child` as the child of the running job at position `number`. Returns false if the child must be
-    /// dropped because it would join the parent's batch, which is cancelled.
-    fn adopt(&self, number: JobRef, child: &mut JobSpec) -> bool {
+    /// Prepares `child` as the child of the running job at position `number`.
+    pub(crate) fn link_to_parent(&self, number: JobRef, child: &mut JobSpec) {
         let parent = &self.jobs[number].spec;
         child.tenant.clone_from(&parent.tenant);
         child.origin = Origin::Parent;
-        // The child's id was generated for this report, and the lease ensures that the report is applied only once.
+        // The child's id was generated for this command, and the lease or the step's name ensures that it is used only once.
         child.history_searched = self.entry.index;
         child.extras.get_or_insert_default().parent = Some(parent.id);
         self.inherit_replay_mark(parent, child);
         self.apply_defaults(child);
+    }
+
+    /// Prepares `child` as a job that the success of the job at position `number` enqueues. Returns false if the child
+    /// must be dropped because it would join the parent's batch, which is cancelled.
+    fn adopt(&self, number: JobRef, child: &mut JobSpec) -> bool {
+        self.link_to_parent(number, child);
+        let parent = &self.jobs[number].spec;
         let batch = child.batch().or(parent.batch()).map(|place| place.batch);
         let Some(batch) = batch.filter(|batch| parent.is_in_batch(*batch)) else {
             return true;

@@ -12,6 +12,7 @@ use crate::jobs::job::{JobExtras, JobSpec, JobState};
 use crate::jobs::live::{ColdFields, Job, Persistence};
 use crate::jobs::order::NO_ORDER;
 use crate::jobs::prefetch::{PREFETCH_GROUP, PREFETCH_MIN};
+use crate::level::Feature;
 use crate::protocol::hash::{FixedState, fingerprint};
 use crate::protocol::ids::{JobId, Name};
 use crate::protocol::reply::{Enqueued, Refusal, Reply};
@@ -239,6 +240,7 @@ impl Core {
             self.check_deadline(spec)?;
             self.check_max_wait(spec)?;
             self.check_entrance(owner, spec)?;
+            self.check_adopted_children(spec)?;
             self.waits.check_waiter_limit(owner, spec, 0)?;
         }
         Ok(Decision::Accept(tenant, fingerprint))
@@ -318,7 +320,12 @@ impl Core {
         from: Option<JobId>,
     ) -> Enqueued {
         let now = self.meta.now;
-        let steps = self.take_extras(tenant, &mut spec);
+        let mut steps = self.take_extras(tenant, &mut spec);
+        let step_rows = if !steps.is_empty() && self.has(Feature::DurableFunctions) {
+            std::mem::take(&mut steps)
+        } else {
+            Vec::new()
+        };
         self.charge_copies_in(&spec);
         let awaits_parents = self.has_live_parents(&spec);
         spec.available_at = if awaits_parents {
@@ -388,6 +395,9 @@ impl Core {
             self.join_unique_key(tenant, number);
         }
         self.join_workflow(number);
+        if !step_rows.is_empty() {
+            self.inherit_steps(number, step_rows);
+        }
         self.mark_job(number);
         if let Some(from) = from {
             self.record_redriven(from, id);

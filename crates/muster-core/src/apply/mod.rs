@@ -69,6 +69,7 @@ impl Core {
             }
         }
         self.flush_redriven();
+        self.cancel_orphans();
         self.run_freed_schedules();
         self.resolve_dependants();
         self.hash_replies(&replies);
@@ -183,6 +184,7 @@ impl Core {
             Command::Rollout(command) => self.rollout_command(*command),
             Command::Debug(command) => self.debug_command(*command),
             Command::Settings(command) => self.settings_command(*command),
+            Command::Step(command) => self.step_command(*command),
         };
         reply.unwrap_or_else(Reply::Refused)
     }

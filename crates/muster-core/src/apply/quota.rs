@@ -96,7 +96,7 @@ impl Core {
         let tenant = self.dispatch.lanes()[job.lane].tenant;
         let mut used = self.tenants[tenant].quota_use();
         used.jobs -= 1;
-        used.bytes -= job.spec.bytes();
+        used.bytes -= job.spec.bytes() + self.steps.bytes_of(job.spec.id);
         Planned {
             quotas: HashMap::from_iter([(tenant, (used, (0, 0)))]),
             demand: Demand::default(),

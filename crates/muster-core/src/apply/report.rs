@@ -14,8 +14,9 @@ use crate::jobs::prefetch::PREFETCH_GROUP;
 use crate::level::Feature;
 use crate::protocol::command::{AttemptOutcome, AttemptReport};
 use crate::protocol::hash;
-use crate::protocol::ids::{LeaseId, Millis, Name, NodeId, SessionId};
+use crate::protocol::ids::{LeaseId, LogIndex, Millis, Name, NodeId, SessionId};
 use crate::protocol::reply::{Refusal, Reply, ReportReply};
+use crate::step::StepId;
 
 /// The way in which an attempt ended, whether the worker reported it or the state machine determined it.
 pub(super) enum Ending {
@@ -33,6 +34,13 @@ pub(super) enum Ending {
     Crashed(Crash),
     /// The job was cancelled, and its attempt was still running when the grace period expired.
     GraceOver,
+    /// The handler waits for `count` of `steps`.
+    Suspended {
+        steps: Vec<StepId>,
+        count: u32,
+        /// The log index at which the attempt was leased.
+        leased: LogIndex,
+    },
 }
 
 /// The cause of an attempt that counts as a crash.
@@ -86,6 +94,7 @@ impl Ending {
             Self::Crashed(Crash::ProcessLost(error)) => (AttemptEnd::Crashed, error.clone()),
             Self::Crashed(Crash::NodeLost(node)) => (AttemptEnd::Crashed, node_lost(*node)),
             Self::GraceOver => (AttemptEnd::GraceOver, JobError::default()),
+            Self::Suspended { .. } => (AttemptEnd::Suspended, JobError::default()),
         }
     }
 }
@@ -115,30 +124,6 @@ fn heartbeat_error() -> JobError {
         class: "crashed".into(),
         message: "the handler sent no heartbeat within the job's heartbeat timeout".into(),
         details: "".into(),
-    }
-}
-
-impl From<AttemptOutcome> for Ending {
-    fn from(outcome: AttemptOutcome) -> Self {
-        match outcome {
-            AttemptOutcome::Succeeded { result } | AttemptOutcome::SucceededWith { result, .. } => {
-                Self::Succeeded(result)
-            }
-            AttemptOutcome::Failed {
-                error,
-                retryable,
-                retry_after,
-            } => Self::Failed {
-                error,
-                retryable,
-                retry_after,
-            },
-            AttemptOutcome::Preempted => Self::Preempted,
-            AttemptOutcome::Snoozed { delay, why } => Self::Snoozed(delay, why),
-            AttemptOutcome::Throttled { key, retry_after, why } => Self::Throttled(key, retry_after, why),
-            AttemptOutcome::Cancelled => Self::Cancelled,
-            AttemptOutcome::Crashed { error } => Self::Crashed(Crash::ProcessLost(error)),
-        }
     }
 }
 
@@ -198,11 +183,45 @@ impl Core {
                 ReportReply::LeaseLost
             };
         }
-        let reported = (report.lease, digest);
-        ReportReply::Accepted(match report.outcome {
-            AttemptOutcome::SucceededWith { result, children } => self.succeed_with(number, result, children, reported),
-            outcome => self.end_attempt(number, outcome.into(), Some(reported)),
-        })
+        ReportReply::Accepted(self.accept_report(number, report.outcome, (report.lease, digest)))
+    }
+
+    /// Ends the current attempt with the outcome that its worker reported, and returns the job's resulting state.
+    fn accept_report(&mut self, number: JobRef, outcome: AttemptOutcome, reported: (LeaseId, u64)) -> JobState {
+        let failed = |error, retryable, retry_after| Ending::Failed {
+            error,
+            retryable,
+            retry_after,
+        };
+        let ending = match outcome {
+            AttemptOutcome::Succeeded { result } => Ending::Succeeded(result),
+            AttemptOutcome::SucceededWith { result, children } => {
+                return self.succeed_with(number, result, children, reported);
+            }
+            AttemptOutcome::Failed {
+                error,
+                retryable,
+                retry_after,
+            } => failed(error, retryable, retry_after),
+            AttemptOutcome::StepsFailed { error, steps } => {
+                self.mark_fatal_steps(number, steps);
+                failed(error, false, 0)
+            }
+            AttemptOutcome::Preempted => Ending::Preempted,
+            AttemptOutcome::Snoozed { delay, why } => Ending::Snoozed(delay, why),
+            AttemptOutcome::Throttled { key, retry_after, why } => Ending::Throttled(key, retry_after, why),
+            AttemptOutcome::Cancelled => Ending::Cancelled,
+            AttemptOutcome::Crashed { error } => Ending::Crashed(Crash::ProcessLost(error)),
+            AttemptOutcome::Suspended { steps, count } => match self.check_suspension(number, &steps, count) {
+                Ok(()) => Ending::Suspended {
+                    steps,
+                    count,
+                    leased: reported.0.index,
+                },
+                Err(error) => failed(error, true, 0),
+            },
+        };
+        self.end_attempt(number, ending, Some(reported))
     }
 
     /// Ends the current attempt and returns the job's resulting state. If the lease holder reported the outcome,
@@ -216,7 +235,10 @@ impl Core {
         if self.is_memory_exhausted() {
             ending.shorten_error();
         }
-        let learn = matches!(ending, Ending::Succeeded(_) | Ending::Failed { .. } | Ending::Cancelled);
+        let learn = matches!(
+            ending,
+            Ending::Succeeded(_) | Ending::Failed { .. } | Ending::Cancelled | Ending::Suspended { .. }
+        );
         let (end, mut error) = ending.to_stored(reported.is_some(), self.jobs[number].cancel_asked);
         if end == AttemptEnd::WorkerLeft && self.has_not_started(number) {
             error = not_started_error();
@@ -266,6 +288,7 @@ impl Core {
                 state
             }
             Ending::Crashed(crash) => self.crashed(number, crash),
+            Ending::Suspended { steps, count, leased } => self.suspend_job(number, &steps, count, leased),
             Ending::Preempted => self.preempted(number),
             Ending::Snoozed(delay, why) => self.snoozed(number, delay, why),
             Ending::Throttled(key, retry_after, why) => self.throttled(number, &key, retry_after, why),

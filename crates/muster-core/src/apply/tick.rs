@@ -20,6 +20,9 @@ impl Core {
             if self.free_due_key() || self.end_overdue() || self.expire_poller(now) || self.end_due_hold() {
                 continue;
             }
+            if self.complete_due_step() {
+                continue;
+            }
             let gate = self.dispatch.first_timer().filter(|at| *at <= now);
             let job = self.timers.first().filter(|at| *at <= now);
             match (job, gate) {

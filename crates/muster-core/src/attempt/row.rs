@@ -41,6 +41,8 @@ pub enum AttemptEnd {
     /// The lease ended without a report and the attempt does not count: the worker disconnected cleanly, or had not
     /// started the job.
     WorkerLeft,
+    /// The handler suspended the job to wait for steps.
+    Suspended,
 }
 
 impl AttemptEnd {
@@ -51,7 +53,7 @@ impl AttemptEnd {
 
     /// Returns whether the attempt's duration is a valid sample of the run time of its job's kind.
     pub(crate) fn has_run_time(self) -> bool {
-        matches!(self, Self::Succeeded | Self::Failed | Self::TimedOut)
+        matches!(self, Self::Succeeded | Self::Failed | Self::TimedOut | Self::Suspended)
     }
 
     /// Returns whether the attempt ended without a report, so that its side effects may or may not have occurred.
@@ -95,7 +97,7 @@ pub struct Attempt {
 pub struct Attempts {
     /// The stored attempts: the first one and the most recent ones, oldest first.
     pub kept: Vec<Attempt>,
-    /// The number of attempts omitted between the first two elements of `kept`.
+    /// The number of attempts omitted after the first element of `kept`.
     pub left_out: u32,
 }
 
@@ -127,7 +129,7 @@ impl Attempts {
         }
         self.kept.push(attempt);
         while self.kept.len() > ATTEMPTS_MAX || (self.kept.len() > 2 && self.text_bytes() > TEXT_MAX) {
-            self.drop_second();
+            self.drop_one();
         }
         let mut newer = 0;
         for error in self.kept.iter_mut().rev().map(|attempt| &mut attempt.error) {
@@ -138,11 +140,13 @@ impl Attempts {
         }
     }
 
-    /// Removes the second attempt, which is the oldest apart from the first.
-    fn drop_second(&mut self) {
-        let gone = self.kept.remove(1);
+    /// Removes an attempt other than the first and the last: the oldest suspension, or else the oldest attempt.
+    fn drop_one(&mut self) {
+        let is_suspension = |at: &usize| self.kept[*at].end == AttemptEnd::Suspended;
+        let at = (1..self.kept.len() - 1).find(is_suspension).unwrap_or(1);
+        let gone = self.kept.remove(at);
         self.left_out = self.left_out.saturating_add(1);
-        if let Some(next) = self.kept.get_mut(1)
+        if let Some(next) = self.kept.get_mut(at)
             && next.again
             && !gone.again
         {

@@ -103,6 +103,10 @@ fn reason(refusal: &Refusal) -> &'static str {
         Refusal::UnknownEventRule(_) => "EVENT_RULE_NOT_FOUND",
         Refusal::MemoryFull { .. } => "MEMORY_FULL",
         Refusal::NotFound { .. } => "NOT_FOUND",
+        Refusal::StepMismatch { .. } => "STEP_MISMATCH",
+        Refusal::Deadlock { .. } => "DEADLOCK",
+        Refusal::JobFinished { .. } => "JOB_FINISHED",
+        Refusal::SignalConflict(_) => "SIGNAL_CONFLICT",
         Refusal::Cluster(refusal) => cluster_reason(refusal),
     }
 }

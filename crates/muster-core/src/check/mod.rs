@@ -12,7 +12,6 @@ use crate::jobs::live::Persistence;
 use crate::jobs::order::NO_ORDER;
 use crate::jobs::timer::Timer;
 use crate::protocol::query::LiveCounts;
-use crate::step::STEPS_MAX;
 
 pub(crate) fn same<T: PartialEq + Debug>(what: &str, stored: T, counted: T) -> Result<(), String> {
     if stored == counted {
@@ -47,6 +46,7 @@ impl Core {
         self.check_workflows()?;
         self.check_batches()?;
         self.check_waits()?;
+        self.check_steps()?;
         self.event_rules.check()?;
         self.check_charts()?;
         self.check_purged()?;
@@ -93,10 +93,6 @@ impl Core {
             }
             if let Some(rare) = &job.rare {
                 rare.past.check().map_err(|fault| format!("job {id}: {fault}"))?;
-                let names: BTreeSet<_> = rare.steps.iter().map(|step| &step.name).collect();
-                holds(names.len() == rare.steps.len() && names.len() <= STEPS_MAX, || {
-                    format!("job {id} has the steps {names:?}")
-                })?;
             }
             holds(job.cancel_until().is_none() || (running && job.cancel_asked), || {
                 format!("job {id} has a grace period but no cancel request")
@@ -167,7 +163,7 @@ impl Core {
             let lane = &self.dispatch.lanes()[job.lane];
             *all.of(job.state) += 1;
             *tenants[lane.tenant].of(job.state) += 1;
-            bytes[lane.tenant] += job.spec.bytes();
+            bytes[lane.tenant] += job.spec.bytes() + self.steps.bytes_of(job.spec.id);
             if job.run.is_some() {
                 running[lane.tenant] += u64::from(lane.slots);
             }

@@ -19,10 +19,9 @@ impl Core {
             })?;
         }
         for (_, job) in self.jobs.iter().filter(|(_, job)| job.order == NO_ORDER) {
-            holds(
-                job.state != JobState::Blocked || job.awaits_key() || job.awaits_parents() || job.awaits_event(),
-                || format!("job {} is blocked without a cause", job.spec.id),
-            )?;
+            holds(job.state != JobState::Blocked || job.is_held_back(), || {
+                format!("job {} is blocked without a cause", job.spec.id)
+            })?;
         }
         same("ordering key index", self.order_of.len(), self.orders.len())?;
         let mut held: BTreeMap<QueueRef, BTreeSet<Name>> = BTreeMap::new();
@@ -46,7 +45,7 @@ impl Core {
                 holds(alike, || format!("job {id} is under the wrong ordering key"))?;
                 let may_run = position == 0 && order.held.is_none();
                 let is_valid = match state {
-                    JobState::Blocked => !may_run || job.awaits_key() || job.awaits_parents() || job.awaits_event(),
+                    JobState::Blocked => !may_run || job.is_held_back(),
                     JobState::Available | JobState::Running | JobState::Retrying => may_run,
                     _ => true,
                 };

@@ -259,7 +259,8 @@ impl Core {
             spec: job.spec.clone(),
             clock_offset: self.meta.clock_offset,
             checkpoint: rare.map_or_else(Bytes::new, |_| self.notes.checkpoint(job.spec.id)),
-            steps: rare.map(|rare| rare.steps.clone()).unwrap_or_default(),
+            steps: rare.map_or_else(Vec::new, |_| self.steps_of(job.spec.id)),
+            suspensions: job.suspensions(),
             parents: self.parents_of(&job.spec),
             precaution: job.precaution(),
         })

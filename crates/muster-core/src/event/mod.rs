@@ -23,7 +23,7 @@ use crate::level::Feature;
 use crate::memory::Demand;
 use crate::protocol::hash::{Effect, text};
 use crate::protocol::reply::{Event, Refusal, Reply};
-use crate::ranges::{EVENT_BYTES_MAX, EVENT_RETENTION_MAX};
+use crate::ranges::{EVENT_BYTES_MAX, EVENT_RETENTION_MAX, STEP_BYTES_MAX};
 
 impl Core {
     pub(crate) fn event_command(&mut self, command: EventCommand) -> Result<Reply, Refusal> {
@@ -53,7 +53,13 @@ impl Core {
         };
         let tenant = self.tenants[owner].row.id;
         let (rules, jobs) = self.jobs_of_event(tenant, &event);
-        let waiters = self.waits.count(tenant, &event.call.kind, &event.key);
+        let mut waiters = self.waits.count(tenant, &event.call.kind, &event.key);
+        // A larger event fails the steps that wait for it, so they do not store it.
+        if event.call.payload.data.len() <= STEP_BYTES_MAX {
+            waiters += self
+                .steps
+                .waiter_count(&(tenant, event.call.kind.clone(), event.key.clone()));
+        }
         check_size(&event, jobs.len() + waiters)?;
         let bytes = event.call.payload.data.len() as u64;
         let stored = if event.keep_for == 0 { 0 } else { event.call.memory() };

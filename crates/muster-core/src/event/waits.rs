@@ -209,14 +209,14 @@ impl Job {
 }
 
 impl Core {
-    /// Delivers an event to the jobs that are waiting for it, and retains it for later jobs. Returns the jobs that
+    /// Delivers an event to the jobs and steps that are waiting for it, and retains it for later jobs. Returns the jobs that
     /// received it.
     pub(super) fn end_waits(&mut self, tenant: TenantId, new: &NewEvent) -> Vec<JobId> {
         let topic = (tenant, new.call.kind.clone(), new.key.clone());
         // No job may receive an older event from now on.
         self.waits.forget(&topic);
         let jobs = self.waits.jobs.remove(&topic).unwrap_or_default();
-        if jobs.is_empty() && new.keep_for == 0 {
+        if jobs.is_empty() && new.keep_for == 0 && self.steps.waiter_count(&topic) == 0 {
             return Vec::new();
         }
         let event = Arc::new(ReceivedEvent {
@@ -228,6 +228,7 @@ impl Core {
             woken.push(self.jobs[number].spec.id);
             self.end_event_wait(number, Some(Arc::clone(&event)));
         }
+        woken.extend(self.deliver_to_steps(&topic, &event));
         if new.keep_for != 0 {
             let (until, (_, name, key)) = (self.meta.now.saturating_add(new.keep_for), topic);
             let row = KeptEventRow {

@@ -33,7 +33,10 @@ impl JobRow {
     pub fn history_bytes(&self) -> u64 {
         let lines = self.logs.iter().flat_map(|attempt| &attempt.log.lines);
         let logged: usize = lines.map(|line| line.text.len()).sum();
-        FIXED_BYTES + self.spec.bytes() + (self.result.len() + self.past.memory() + logged) as u64
+        // Steps that were stored in the job's row at a lower feature level have no position, and are not counted.
+        let steps = self.steps.iter().filter(|step| step.opened != 0 || step.position != 0);
+        let steps: usize = steps.map(|step| step.bytes() + step.description_bytes()).sum();
+        FIXED_BYTES + self.spec.bytes() + (self.result.len() + self.past.memory() + logged + steps) as u64
     }
 }
 

@@ -91,11 +91,9 @@ impl Core {
         }
         if job.rare.is_some() {
             row.logs = self.notes.take_logs(id);
+            self.move_steps_to_row(tenant, &mut row);
         }
         row.cancel_until = 0;
-        if state == JobState::Succeeded {
-            row.steps = Vec::new();
-        }
         row.ended_at = self.meta.now;
         row.clock_offset = self.meta.clock_offset;
         // A dead job that holds its ordering key does not expire, because a redrive must be able to read it from the
@@ -134,7 +132,7 @@ impl Core {
         self.entry.ended += 1;
     }
 
-    /// Emits `JobEnded`, and notifies the job's schedule, workflow, batch, event wait, ordering key and unique key.
+    /// Emits `JobEnded`, and notifies the job's schedule, workflow, batch, event wait, parent, ordering key and unique key.
     fn notify_finished(&mut self, tenant: TenantRef, number: JobRef, job: &Job, row: JobRow) {
         let (state, order) = (job.state, job.order);
         if matches!(job.spec.origin, Origin::Schedule | Origin::Redrive) {
@@ -145,7 +143,11 @@ impl Core {
             self.leave_batch(row.tenant, &job.spec, state);
             self.waits.remove(row.tenant, job, number);
         }
-        self.entry.events.push(Event::JobEnded(Arc::new(row)));
+        let row = Arc::new(row);
+        self.entry.events.push(Event::JobEnded(Arc::clone(&row)));
+        if job.spec.parent_step().is_some() {
+            self.child_finished(&row);
+        }
         if order != NO_ORDER {
             self.promote(order);
             self.drop_order_if_idle(order);

@@ -28,7 +28,7 @@ pub enum JobState {
     /// The job is waiting until its `available_at`.
     Scheduled = 1,
     /// The job is due, but is waiting for an earlier job with its ordering key, the holder of its unique key, its
-    /// workflow dependencies, or an event.
+    /// workflow dependencies, an event, or steps on which its handler is suspended.
     Blocked = 2,
     /// The job can start as soon as a worker is free and its tenant's share and its limits allow.
     Available = 3,
@@ -354,6 +354,10 @@ pub struct JobExtras {
     /// Whether the job is a workflow step that bypasses its ordering key, because a dead dependency holds the key and
     /// would otherwise block it.
     pub outside_order: bool,
+    /// The name of the step of `parent` that started this job.
+    pub parent_step: Option<Name>,
+    /// Whether a job that a step started continues after its parent has finished.
+    pub detached: bool,
 }
 
 impl From<Unique> for JobExtras {
@@ -477,7 +481,7 @@ pub struct JobRow {
     pub ended_at: Timestamp,
     /// The error of the job's most recent failure.
     pub error: Option<JobError>,
-    /// The handler's result, at most 64 KiB.
+    /// The handler's result.
     pub result: Bytes,
     /// The job that this one is a redrive of.
     pub redriven_from: Option<JobId>,
@@ -504,8 +508,8 @@ pub struct JobRow {
     pub past: Attempts,
     /// The end of the cancellation grace period, when the job loses its lease; 0 if there is none.
     pub cancel_until: Timestamp,
-    /// The steps that the handler has completed and saved, which later attempts must not run again. Cleared when the
-    /// job succeeds.
+    /// The job's steps and signals, in the order in which they were recorded. A succeeded job keeps no results. Steps
+    /// that have rows of their own are included only when a single job is queried and for finished jobs.
     pub steps: Vec<Step>,
     /// Whether the job is waiting for the job that currently holds its unique key, and will take the key next.
     pub awaits_key: bool,
@@ -530,6 +534,10 @@ pub struct JobRow {
     /// The evidence that this job may crash its workers. Set once an attempt has been lost with its worker or its
     /// handler's process.
     pub suspect: Option<Suspect>,
+    /// The number of times that the handler has suspended the job.
+    pub suspensions: u32,
+    /// The number of steps that must still complete before the job resumes; 0 if it is not suspended.
+    pub awaited_steps: u32,
 }
 
 /// Consecutive attempts that ended without a result, because the worker returned the job, postponed it or disappeared.

@@ -78,7 +78,7 @@ pub(crate) struct ColdFields {
     pub(crate) past: Attempts,
     /// The end of the cancellation grace period, when the job loses its lease; 0 if there is none.
     pub(crate) cancel_until: Timestamp,
-    /// The steps that the handler has completed and saved, which later attempts must not run again.
+    /// The steps that were stored below [`crate::Feature::DurableFunctions`]. Later steps have rows of their own.
     pub(crate) steps: Vec<Step>,
     /// Whether the job is waiting for the holder of its unique key.
     pub(crate) awaits_key: bool,
@@ -86,6 +86,10 @@ pub(crate) struct ColdFields {
     /// stable build.
     pub(crate) canary: LogIndex,
     pub(crate) suspect: Option<Suspect>,
+    /// The number of times that the handler has suspended the job.
+    pub(crate) suspensions: u32,
+    /// The number of steps that must still complete before the job resumes; 0 if it is not suspended.
+    pub(crate) awaited_steps: u32,
 }
 
 impl Run {
@@ -117,6 +121,11 @@ impl Job {
         }
     }
 
+    /// Returns whether the job is waiting for its unique key, its dependencies, its event or its steps.
+    pub(crate) fn is_held_back(&self) -> bool {
+        self.awaits_key() || self.awaits_parents() || self.awaits_event() || self.is_suspended()
+    }
+
     /// Returns the time at which the job expires if it has not started.
     fn expires_at(&self) -> Option<Timestamp> {
         if self.started_at == 0 {
@@ -129,7 +138,10 @@ impl Job {
     /// Returns the expiry time of a job that was assigned to a worker, but none of whose attempts produced a result.
     pub(crate) fn returned_expires_at(&self) -> Option<Timestamp> {
         let expires_in = self.spec.options.expires_in;
-        let returned = self.rare.as_ref().is_some_and(|rare| rare.returned.is_some());
+        let returned = self
+            .rare
+            .as_ref()
+            .is_some_and(|rare| rare.returned.is_some() && rare.suspensions == 0);
         let counts = returned && self.failures == 0 && expires_in != 0;
         counts.then(|| self.spec.available_at.saturating_add(expires_in))
     }
@@ -226,6 +238,8 @@ impl Job {
             sole_build: None,
             canary: rare.canary,
             suspect: rare.suspect,
+            suspensions: rare.suspensions,
+            awaited_steps: rare.awaited_steps,
         }
     }
 }

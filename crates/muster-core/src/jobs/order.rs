@@ -108,10 +108,9 @@ impl Core {
     }
 
     /// Returns the state of a job whose start time has arrived: `Blocked` if it waits for its unique key, dependencies,
-    /// event or ordering key, or else `Available`.
+    /// event, steps or ordering key, or else `Available`.
     pub(crate) fn due_state(&self, number: JobRef) -> JobState {
-        let job = &self.jobs[number];
-        if job.awaits_key() || job.awaits_parents() || job.awaits_event() {
+        if self.jobs[number].is_held_back() {
             return JobState::Blocked;
         }
         self.order_state(number)

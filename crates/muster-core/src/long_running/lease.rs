@@ -196,7 +196,7 @@ impl Core {
             job.attempts = job.attempts.saturating_sub(1);
             // Starting a job releases some unique keys regardless of the outcome, so a unique job must keep its start
             // time.
-            if job.attempts == 0 && job.spec.unique().is_none() {
+            if job.attempts == 0 && job.spec.unique().is_none() && job.suspensions() == 0 {
                 job.started_at = 0;
             }
         });

@@ -37,16 +37,19 @@ impl Core {
     }
 
     /// Makes a job due now and returns its previous state. Returns `None` if the tenant has no such job, or if the job
-    /// finished too long ago to be in memory.
+    /// finished too long ago to be in memory. A job that was suspended on a timer is reported as `Scheduled`.
     fn run_now(&mut self, tenant: TenantRef, id: JobId) -> Option<JobState> {
         let (owner, previous, _) = self.known(id)?;
         if owner != tenant || self.merged_into(id).is_some() {
             return None;
         }
-        if let Some(number) = self.live_number(id)
-            && matches!(previous, JobState::Scheduled | JobState::Retrying)
-        {
-            self.end_wait(number);
+        match (self.live_number(id), previous) {
+            (Some(number), JobState::Scheduled | JobState::Retrying) => self.end_wait(number),
+            (Some(number), JobState::Blocked) => {
+                let was_sleeping = self.complete_timer_now(number);
+                return Some(if was_sleeping { JobState::Scheduled } else { previous });
+            }
+            _ => {}
         }
         Some(previous)
     }

@@ -111,7 +111,9 @@ impl Core {
     pub fn memory_needed(&self, tenant: TenantId, spec: &JobSpec) -> u64 {
         let event = self.waits.retained_event_for(tenant, spec, self.meta.now);
         let event = Demand::copied(event.map_or(0, |event| event.bytes() as u64));
-        spec.memory() + spec.copied_bytes() * COPY_SURCHARGE + event.0
+        let has_step_rows = spec.extras.is_some() && self.has(Feature::DurableFunctions);
+        let steps = if has_step_rows { spec.inherited_memory() } else { 0 };
+        spec.memory() + spec.copied_bytes() * COPY_SURCHARGE + event.0 + steps
     }
 
     pub(crate) fn demand_of(&self, tenant: TenantId, spec: &JobSpec) -> Demand {

@@ -101,6 +101,7 @@ impl Core {
             + self.workflows.memory.total()
             + self.batches.memory()
             + self.waits.memory()
+            + self.steps.memory()
             + self.event_rules.memory()
             + self.unique.memory.total()
             + self.orders.len() as u64 * ORDER_MEMORY
@@ -121,6 +122,7 @@ impl Core {
             + self.workflows.memory.of(id)
             + self.batches.memory_of(id)
             + self.waits.memory_of(id)
+            + self.steps.overhead_of(id)
             + self.event_rules.memory_of(id)
             + self.unique.memory.of(id)
     }
@@ -174,7 +176,7 @@ impl JobSpec {
 
 impl Job {
     /// Returns the memory that this job does not share with other jobs: its spec, its latest errors, its past attempts
-    /// and its steps.
+    /// and the steps in its row.
     pub(crate) fn memory(&self) -> u64 {
         let rare = self.rare.as_deref();
         let failure = rare.and_then(|rare| rare.error.as_ref());
@@ -182,7 +184,7 @@ impl Job {
         let errors = failure.into_iter().chain(returned);
         let texts: usize = errors.map(JobError::bytes).sum();
         let past = rare.map_or(0, |rare| rare.past.memory());
-        let steps: usize = rare.map_or(0, |rare| rare.steps.iter().map(Step::memory).sum());
+        let steps: usize = rare.map_or(0, |rare| rare.steps.iter().map(Step::inline_memory).sum());
         self.spec.own_memory() + (texts + past + steps) as u64
     }
 }

@@ -26,7 +26,7 @@ use crate::protocol::ids::{JobId, LeaseId, LogIndex, Millis, Name, NodeId, Reque
 use crate::protocol::settings::SettingsCommand;
 use crate::rollout::RolloutCommand;
 use crate::schedule::ScheduleCommand;
-use crate::step::StepReport;
+use crate::step::{StepCommand, StepId, StepReport};
 use crate::tenancy::TenancyCommand;
 use crate::tenants::limit::{LimitRule, LimitSelector, RateLimit};
 use crate::tenants::quota::Quota;
@@ -324,6 +324,8 @@ pub enum Command {
     /// Changes the prices for usage reports, the key for watch tokens, or a tenant's quota on the size of its finished
     /// jobs.
     Settings(Box<SettingsCommand>),
+    /// A command that opens waits for a running job, or sends a signal to a job.
+    Step(Box<StepCommand>),
 }
 
 impl Command {
@@ -383,7 +385,7 @@ pub struct AttemptReport {
 pub enum AttemptOutcome {
     /// The attempt succeeded. The result is stored with the job.
     Succeeded {
-        /// The handler's result, at most 64 KiB.
+        /// The handler's result.
         result: Bytes,
     },
     /// The attempt failed.
@@ -423,7 +425,7 @@ pub enum AttemptOutcome {
     /// The attempt succeeded, and its child jobs are enqueued atomically. If any child is rejected, none is enqueued
     /// and the attempt fails with [`crate::CHILD_REFUSED`].
     SucceededWith {
-        /// The handler's result, at most 64 KiB.
+        /// The handler's result.
         result: Bytes,
         /// The child jobs, with ids that were generated for this report. They inherit the parent's tenant, and also its
         /// batch unless they specify one.
@@ -434,6 +436,23 @@ pub enum AttemptOutcome {
     Crashed {
         /// A description of how the process terminated.
         error: JobError,
+    },
+    /// The handler waits for steps. The job is blocked until `count` of them have completed, and its attempt, failure
+    /// and crash counts are reset. The attempt fails instead if a step does not exist, or if enough of the steps had
+    /// completed before it started. Requires [`crate::Feature::DurableFunctions`].
+    Suspended {
+        /// The distinct steps that the handler waits for.
+        steps: Vec<StepId>,
+        /// The number of steps that must complete, from 1 to the length of `steps`.
+        count: u32,
+    },
+    /// The handler did not handle the failure of some steps. The job becomes dead, and a redrive runs those steps
+    /// again. Requires [`crate::Feature::DurableFunctions`].
+    StepsFailed {
+        /// The error that the handler reported.
+        error: JobError,
+        /// The names of the failed steps.
+        steps: Vec<Name>,
     },
 }
 

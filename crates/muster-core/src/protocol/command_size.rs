@@ -31,6 +31,7 @@ impl Command {
             Self::Workflow(command) => command.jobs(),
             Self::Batch(command) => command.jobs(),
             Self::Event(command) => command.jobs(),
+            Self::Step(command) => command.jobs(),
             Self::Once { command, .. } | Self::Audited { command, .. } => command.new_jobs(),
             Self::Bootstrap { .. }
             | Self::Cancel { .. }
@@ -90,6 +91,7 @@ impl Command {
                     CancelCommand::SetGrace { .. } => BASE_BYTES,
                 },
                 Self::KeepStep(report) => report.step.bytes(),
+                Self::Step(command) => command.bytes() + command.jobs().iter().map(spec_bytes).sum::<usize>(),
                 Self::Workflow(command) => {
                     command.jobs().iter().map(spec_bytes).sum::<usize>() + command.result_bytes()
                 }
@@ -163,6 +165,10 @@ impl AttemptOutcome {
                 Self::Succeeded { result } => result.len(),
                 Self::Failed { error, .. } | Self::Crashed { error } => error.bytes(),
                 Self::Snoozed { why, .. } | Self::Throttled { why, .. } => why.details.len(),
+                Self::Suspended { steps, .. } => steps.iter().map(|step| step.name.len() + 4).sum(),
+                Self::StepsFailed { error, steps } => {
+                    error.bytes() + steps.iter().map(|name| name.len()).sum::<usize>()
+                }
                 Self::Preempted | Self::Cancelled => 0,
             }
     }

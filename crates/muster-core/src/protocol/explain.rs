@@ -6,6 +6,7 @@ use crate::event::EventWait;
 use crate::jobs::job::{JobRow, JobState};
 use crate::protocol::ids::{JobId, Millis, Name, NodeId, SessionId, Timestamp};
 use crate::rollout::RolloutKey;
+use crate::step::Step;
 use crate::tenants::limit::{LimitLevel, LimitRule};
 
 /// The reasons why a live job is not running, as far as the replicated state shows them.
@@ -129,6 +130,15 @@ pub enum WaitReason {
         wait: EventWait,
         /// The time at which the job's wait for the event times out; 0 if it never does or the time is not known yet.
         until: Timestamp,
+    },
+    /// The job's handler is suspended until some of its steps complete.
+    Steps {
+        /// The number of steps that must still complete.
+        remaining: u32,
+        /// The number of awaited steps that are pending.
+        pending: u32,
+        /// The first few of these steps.
+        first: Vec<Step>,
     },
 }
 

@@ -49,6 +49,8 @@ pub(crate) fn report(outcome: &AttemptOutcome) -> u64 {
         AttemptOutcome::Snoozed { delay, why } => failure(6, why, *delay),
         AttemptOutcome::Throttled { key, retry_after, why } => failure(7, why, *retry_after) ^ text(key),
         AttemptOutcome::Crashed { error } => failure(8, error, 0),
+        AttemptOutcome::Suspended { steps, count } => digest(&(steps, count)),
+        AttemptOutcome::StepsFailed { error, .. } => failure(9, error, 0),
     };
     digest.max(1)
 }

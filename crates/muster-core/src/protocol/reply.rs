@@ -17,7 +17,7 @@ use crate::notes::NoteReply;
 use crate::protocol::command::TenantSettings;
 use crate::protocol::ids::{JobId, LeaseId, LogIndex, Name, NodeId, RequestId, SessionId, TenantId, Timestamp};
 use crate::schedule::{ScheduleId, TickRecord};
-use crate::step::Step;
+use crate::step::{Step, StepRow};
 use crate::suspect::Precaution;
 use crate::tenancy::PurgeReceipt;
 use crate::tenants::limit::LimitLevel;
@@ -125,6 +125,16 @@ pub enum Reply {
     StartConfirmed {
         /// When the attempt times out; 0 means never.
         deadline: Timestamp,
+    },
+    /// The reply to `StepCommand::Open`: the requested steps in the same order, followed by the job's other waits and
+    /// signals that completed after the requested position.
+    Steps(Vec<Step>),
+    /// The reply to `StepCommand::Signal`.
+    Signalled {
+        /// The signal's number among the job's signals of that name, starting at 1.
+        number: u32,
+        /// Whether the job had already received the signal.
+        existed: bool,
     },
 }
 
@@ -322,6 +332,41 @@ pub enum Refusal {
         /// The name of the missing alert rule or rollout.
         name: Name,
     },
+    /// The job already has a step of another type with this name.
+    #[error("step {name:?} of this job has the type {stored}, not {requested}; use a new name for the changed step")]
+    StepMismatch {
+        /// The step's name.
+        name: Name,
+        /// The type of the existing step.
+        stored: Name,
+        /// The type that the handler requested.
+        requested: Name,
+    },
+    /// A child job could start only after a job that waits for it has finished.
+    #[error(
+        "the child job needs the {what} {key:?}, which its ancestor {ancestor} holds until it finishes; use another key"
+    )]
+    Deadlock {
+        /// The parent, or a job that waits for the parent.
+        ancestor: JobId,
+        /// The type of the key: `ordering key` or `unique key`.
+        what: Name,
+        /// The key that the ancestor holds.
+        key: Name,
+    },
+    /// A signal was sent to a job that has finished.
+    #[error("job {job} has finished as {}, and accepts no signals", format!("{state:?}").to_lowercase())]
+    JobFinished {
+        /// The finished job.
+        job: JobId,
+        /// The job's terminal state.
+        state: JobState,
+    },
+    /// The id belongs to a different signal of the same job.
+    #[error(
+        "signal {0:?} was already sent to this job with a different name or payload; use a unique id for each signal"
+    )]
+    SignalConflict(Name),
 }
 
 impl From<ClusterRefusal> for Refusal {
@@ -486,6 +531,8 @@ pub enum Event {
     BatchChanged(Box<BatchChanged>),
     /// An application event was published. The events for its jobs precede this one.
     Published(Arc<Published>),
+    /// A step was stored, opened or completed, or a signal arrived. If a job resumes, its change of state follows.
+    StepChanged(Box<StepRow>),
 }
 
 /// The outcome of one scheduled time (tick) of a schedule, or of several ticks with the same outcome.
@@ -524,8 +571,10 @@ pub struct Assignment {
     pub clock_offset: i64,
     /// The job checkpoint that an earlier attempt saved; empty if there is none.
     pub checkpoint: Bytes,
-    /// The saved results of the handler's steps that earlier attempts completed, and that must not run again.
+    /// The job's steps and signals, in the order in which they were recorded.
     pub steps: Vec<Step>,
+    /// The number of times that the handler has suspended the job.
+    pub suspensions: u32,
     /// For a workflow job, the outcomes of its dependencies.
     pub parents: Vec<ParentEnd>,
     /// The precaution that the worker must take before it runs the job. `None` unless the job is suspected of crashing

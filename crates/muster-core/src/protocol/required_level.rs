@@ -2,7 +2,7 @@
 
 use crate::{
     AuditCommand, Backoff, BatchCommand, Command, DeadCommand, EventCommand, Feature, JobSpec, LeaseCommand,
-    RolloutAction, ScheduleCommand, SettingsCommand, TenancyCommand, WorkflowCommand, WorkflowJob,
+    RolloutAction, ScheduleCommand, SettingsCommand, StepCommand, TenancyCommand, WorkflowCommand, WorkflowJob,
 };
 
 /// The feature that the cluster must have activated before it can accept a request.
@@ -69,7 +69,12 @@ impl Command {
                 EventCommand::DeleteRule { .. } => None,
             },
             Self::History(_) => in_apply(Feature::HistoryManagement),
+            Self::KeepStep(report) if report.step.error.is_some() => field(Feature::DurableFunctions, "error"),
             Self::KeepStep(_) => in_apply(Feature::Steps),
+            Self::Step(command) => match **command {
+                StepCommand::Open(_) => field(Feature::DurableFunctions, "OpenSteps"),
+                StepCommand::Signal(_) => field(Feature::DurableFunctions, "SignalJob"),
+            },
             Self::Lease(command) => match **command {
                 LeaseCommand::ConfirmStart { .. } => field(Feature::Suspects, "job_id"),
                 _ => None,

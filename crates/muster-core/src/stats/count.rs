@@ -106,7 +106,7 @@ impl Core {
                 counts.last_failure = failure;
             } else if !matches!(
                 end,
-                AttemptEnd::Succeeded | AttemptEnd::Cancelled | AttemptEnd::GraceOver
+                AttemptEnd::Succeeded | AttemptEnd::Cancelled | AttemptEnd::GraceOver | AttemptEnd::Suspended
             ) {
                 counts.repeated += 1;
                 counts.repeated_slot_ms = counts.repeated_slot_ms.saturating_add(slot_ms);

@@ -1,10 +1,24 @@
-//! Durable steps within a job's handler. Their results are stored with the job, so the next attempt resumes after the
-//! last completed step.
+//! Durable steps within a job's handler.
+//!
+//! A *function step* stores a result that the handler computed. A *wait* is a step that the cluster completes: a timer,
+//! an event, a child job or a signal. A handler that needs a pending wait *suspends* its job, and runs again from the
+//! start once the wait has completed. Steps are matched by name, and each is stored in a row of its own.
 
-mod apply;
+mod check;
+mod children;
+mod command;
+mod complete;
+mod function;
+mod open;
+mod redrive;
 mod row;
+mod signal;
+mod suspend;
+mod table;
 
-pub use row::{STEP_NAME_MAX, STEPS_BYTES_MAX, STEPS_MAX, Step, StepReport};
+pub use command::{NewSignal, NewStep, NewWait, OpenSteps, StepCommand, StepReport};
+pub use row::{Envelope, OrphanRow, Step, StepId, StepRow, StepSource, StepState};
+pub(crate) use table::Steps;
 
 #[cfg(test)]
 mod tests;

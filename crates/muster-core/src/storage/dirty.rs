@@ -191,6 +191,8 @@ parts_with_rows! {
     settings,
     pauses,
     history_quotas,
+    steps.rows,
+    steps.orphans,
 }
 
 impl Core {

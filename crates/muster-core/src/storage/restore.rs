@@ -77,6 +77,7 @@ impl Core {
         core.restore_workflows()?;
         core.restore_heads();
         core.restore_notes()?;
+        core.restore_steps()?;
         core.restore_leases()?;
         core.schedules.index().map_err(RestoreError)?;
         Ok(core)
@@ -136,6 +137,8 @@ impl Core {
                 Row::Settings(row) => core.settings.restore(row).map_err(RestoreError)?,
                 Row::Pause(row) => core.pauses.restore(row).map_err(RestoreError)?,
                 Row::HistoryQuota(row) => core.history_quotas.restore(row).map_err(RestoreError)?,
+                Row::Step(row) => core.steps.restore(row).map_err(RestoreError)?,
+                Row::Orphan(row) => core.steps.orphans.restore(row).map_err(RestoreError)?,
             }
         }
 
@@ -322,6 +325,8 @@ impl Core {
             awaits_key: row.awaits_key,
             canary: row.canary,
             suspect: row.suspect,
+            suspensions: row.suspensions,
+            awaited_steps: row.awaited_steps,
         };
         let rare = (rare != ColdFields::default()).then(|| Box::new(rare));
         let lane = self.lane_number(tenant, &row.spec, row.canary);
@@ -405,6 +410,8 @@ impl Core {
         rows.extend(self.settings.rows());
         rows.extend(self.pauses.rows());
         rows.extend(self.history_quotas.rows());
+        rows.extend(self.steps.rows.rows());
+        rows.extend(self.steps.orphans.rows());
         rows
     }
 }

@@ -28,6 +28,7 @@ use crate::protocol::settings::SettingsRow;
 use crate::rollout::RolloutRow;
 use crate::schedule::{CalendarRow, ScheduleRow, TicksRow};
 use crate::stats::{Minute, StatsRow};
+use crate::step::{OrphanRow, StepRow};
 use crate::storage::rows::Stored;
 use crate::tenancy::Export::{As, Omitted};
 use crate::tenancy::{ExportRecord as Record, Owner, RowKind};
@@ -249,6 +250,12 @@ row_kinds! {
     /// A tenant's quota on the total size of its finished jobs.
     43 HistoryQuota(HistoryQuotaRow) row: tenant TenantId = row.tenant
         => tenant(Owner::Tenant(row.tenant), As(&[Record::HistoryQuota]));
+    /// A step or signal of a live job.
+    44 Step(StepRow) row: job JobId = row.job, signal u32 = row.step.signal_number(), name Name = row.step.name.clone()
+        => tenant(Owner::Job(row.job), As(&[Record::Job]));
+    /// A child job that is about to be cancelled, because its parent has finished.
+    45 Orphan(OrphanRow) row: job JobId = row.job
+        => tenant(Owner::Job(row.job), Omitted("pending_cancellation"));
 }
 
 /// Implements `KeyPart` for id types by encoding the wrapped number.

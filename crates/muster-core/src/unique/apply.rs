@@ -64,8 +64,11 @@ impl Core {
             }),
             _ if let Some(number) = protected => Ok(UniqueDecision::Existed(self.existing(self.jobs[number].spec.id))),
             OnConflict::Replace | OnConflict::Debounce => Ok(match waiting {
-                Some(number) => UniqueDecision::Change(number),
-                None => UniqueDecision::Accept { instead_of: None },
+                // A job that has opened waits is in progress, even while it is suspended.
+                Some(number) if taken.next.is_some() || !self.steps.has_waits(self.jobs[number].spec.id) => {
+                    UniqueDecision::Change(number)
+                }
+                _ => UniqueDecision::Accept { instead_of: None },
             }),
             OnConflict::Supersede => Ok(UniqueDecision::Accept { instead_of: waiting }),
         }
@@ -180,10 +183,11 @@ impl Core {
         let previous = job.state;
         let keeps_debug = self.has(Feature::MergeKeepsDebugMode) && job.spec.is_debug();
         let (id, lane, waited) = (job.spec.id, job.lane, previous == JobState::Available);
-        // The checkpoint and steps of earlier attempts belong to the old payload.
+        // The checkpoint and steps of earlier attempts belong to the old payload. Signals were sent to the job.
         if job.rare.is_some() {
             self.notes.forget_checkpoint(id);
             self.change_cold_fields(number, |rare| rare.steps = Vec::new());
+            self.take_steps(tenant, id, |step| step.signal_number() == 0);
         }
         let snapshot = self.before_change(lane);
         self.unindex(number);
@@ -407,6 +411,8 @@ impl Core {
             sole_build: None,
             canary: 0,
             suspect: None,
+            suspensions: 0,
+            awaited_steps: 0,
         };
         self.entry.events.push(Event::CallMerged(Arc::new(row)));
     }

@@ -224,11 +224,12 @@ impl Core {
         Some(self.sessions[*self.session_of.get(&session)?].free())
     }
 
-    /// Returns a live job, including its logs.
+    /// Returns a live job, including its logs and steps.
     pub fn job(&self, id: JobId) -> Option<Arc<JobRow>> {
         let number = self.live_number(id)?;
         let mut row = self.shown_row(number);
         self.add_logs_to_row(number, &mut row);
+        self.add_steps_to_row(&mut row);
         Some(Arc::new(row))
     }
 

@@ -103,6 +103,7 @@ impl Core {
                 .cloned()
                 .map(|wait| WaitReason::Event { wait, until }),
         );
+        reasons.extend(self.steps_wait(number));
         reasons.extend(self.order_wait(number).map(WaitReason::Ordering));
         reasons.extend(self.key_wait(number).map(WaitReason::UniqueKey));
         if workers.accept == 0 {

@@ -1,0 +1,178 @@
+//! The child jobs that steps start: their admission, their results, and their cancellation with the parent.
+
+use super::row::{Step, StepSource};
+use super::table::Key;
+use crate::apply::out_of_range;
+use crate::batch::Entrance;
+use crate::collections::refs::JobRef;
+use crate::core::Core;
+use crate::jobs::job::{JobError, JobRow, JobSpec, JobState};
+use crate::jobs::order::NO_ORDER;
+use crate::protocol::ids::{JobId, Name};
+use crate::protocol::reply::Refusal;
+use crate::ranges::CHILD_DEPTH_MAX;
+use crate::tenants::quota::QuotaBound;
+use crate::unique::OnConflict;
+
+/// The maximum number of child jobs that one log entry cancels because their parents have finished.
+const ORPHANS_MAX: usize = 1_000;
+/// The maximum length of a child's error message in its parent's step, in bytes.
+const MESSAGE_MAX: usize = 1 << 10;
+
+impl Step {
+    /// Completes the step with the outcome of its finished child, in a job whose steps have `used` bytes.
+    pub(super) fn finish_with(&mut self, child: &JobRow, used: usize) {
+        if let StepSource::Child { state, .. } = &mut self.source {
+            *state = Some(child.state);
+        }
+        let cause = |class: &str, message: &str| JobError {
+            class: class.into(),
+            message: message[..message.floor_char_boundary(MESSAGE_MAX)].into(),
+            details: "".into(),
+        };
+        match (child.state, &child.error) {
+            (JobState::Succeeded, _) => self.succeed_if_it_fits(&child.result, used),
+            (JobState::Cancelled, _) => self.fail(cause("cancelled", "the job was cancelled")),
+            (_, Some(error)) => self.fail(cause(&error.class, &error.message)),
+            (_, None) => self.fail(cause("expired", "the job did not start in time")),
+        }
+    }
+}
+
+impl JobSpec {
+    /// Returns the name of the step of the parent job that started this job.
+    pub fn parent_step(&self) -> Option<&Name> {
+        self.extras.as_ref()?.parent_step.as_ref()
+    }
+
+    /// Returns the parent job if one of its steps started this job and did not detach it. A redrive of that parent
+    /// starts this job again.
+    pub fn owning_parent(&self) -> Option<JobId> {
+        let extras = self.extras.as_ref()?;
+        extras
+            .parent
+            .filter(|_| extras.parent_step.is_some() && !extras.detached)
+    }
+}
+
+impl Core {
+    /// Prepares `child` as the child job of a new step. It joins its parent's batch only if it names that batch.
+    pub(super) fn as_child_of_step(&self, parent: JobRef, step: &Step, mut child: JobSpec) -> JobSpec {
+        self.link_to_parent(parent, &mut child);
+        let extras = child.extras.get_or_insert_default();
+        extras.parent_step = Some(step.name.clone());
+        extras.detached = matches!(step.source, StepSource::Child { detached: true, .. });
+        let batch = child.batch().map(|place| place.batch);
+        if let Some(batch) = batch.filter(|batch| self.jobs[parent].spec.is_in_batch(*batch)) {
+            child.put_in_batch(batch, Entrance::Inside);
+        }
+        child
+    }
+
+    /// Checks that a job can start all of these children.
+    pub(super) fn check_children(&self, parent: JobRef, children: &[JobSpec]) -> Result<(), Refusal> {
+        if children.is_empty() {
+            return Ok(());
+        }
+        let ancestors: Vec<JobRef> = self.ancestors(parent).take(CHILD_DEPTH_MAX + 1).collect();
+        if ancestors.len() > CHILD_DEPTH_MAX {
+            let given = format!("nested {} levels deep", ancestors.len());
+            let allowed = format!("at most {CHILD_DEPTH_MAX} levels");
+            return Err(out_of_range("steps.child.job", given, &allowed));
+        }
+        for child in children {
+            if child
+                .unique()
+                .is_some_and(|unique| unique.on_conflict != OnConflict::Reject)
+            {
+                let field = "steps.child.job.unique.on_conflict";
+                let allowed = "reject, because the step needs a job of its own";
+                return Err(out_of_range(field, "another policy", allowed));
+            }
+            for ancestor in &ancestors {
+                self.check_deadlock(*ancestor, child)?;
+            }
+        }
+        match self.first_refusal(children, None) {
+            Some((_, refusal)) if !self.may_exceed_quota(parent, children, &refusal) => Err(refusal),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns a job and the live jobs above it, up to the first one that is detached or has no parent.
+    fn ancestors(&self, job: JobRef) -> impl Iterator<Item = JobRef> {
+        std::iter::successors(Some(job), |number| {
+            let spec = &self.jobs[*number].spec;
+            spec.owning_parent()?;
+            self.live_number(self.steps.parents_of(spec.id).next()?.0)
+        })
+    }
+
+    /// Rejects a child that could start only after `ancestor`, which is waiting for it, has finished.
+    fn check_deadlock(&self, ancestor: JobRef, child: &JobSpec) -> Result<(), Refusal> {
+        let job = &self.jobs[ancestor];
+        let deadlock = |what: &str, key: &Name| Refusal::Deadlock {
+            ancestor: job.spec.id,
+            what: what.into(),
+            key: key.clone(),
+        };
+        if let (Some(own), Some(held)) = (&child.ordering, &job.spec.ordering)
+            && job.order != NO_ORDER
+            && (own.key == held.key && child.queue == job.spec.queue)
+        {
+            return Err(deadlock("ordering key", &own.key));
+        }
+        if child.unique().is_some()
+            && let Err(Refusal::UniqueConflict { holder, key }) =
+                self.resolve_unique_conflict(self.tenant_of_job(ancestor), child, false)
+            && holder == job.spec.id
+        {
+            return Err(deadlock("unique key", &key));
+        }
+        Ok(())
+    }
+
+    /// Returns whether a job may start its only open child although the tenant's quota or share of memory is full.
+    /// Otherwise, parents that fill the quota would all wait for children that can never be accepted.
+    fn may_exceed_quota(&self, parent: JobRef, children: &[JobSpec], refusal: &Refusal) -> bool {
+        let is_full = match refusal {
+            Refusal::QuotaExceeded { excess, .. } => excess.bound != QuotaBound::EnqueueRate && excess.retry_after != 0,
+            Refusal::MemoryFull(_) => !self.is_memory_exhausted(),
+            _ => false,
+        };
+        is_full
+            && matches!(children, [only] if only.owning_parent().is_some())
+            && self.steps.totals(self.jobs[parent].spec.id).open_children == 0
+    }
+
+    /// Accepts a child job that has passed `check_children`.
+    pub(super) fn accept_child(&mut self, child: JobSpec) {
+        if let Ok(tenant) = self.tenant_number(&child.tenant) {
+            self.displace_key_holders(tenant, &child);
+            let fingerprint = child.fingerprint();
+            let made = self.accept(tenant, child, fingerprint, None);
+            self.emit_job_made(made);
+        }
+    }
+
+    /// Completes the steps that wait for a job that has just finished.
+    pub(crate) fn child_finished(&mut self, child: &JobRow) {
+        self.steps.orphans.remove(&child.spec.id);
+        let waiting: Vec<Key> = self.steps.parents_of(child.spec.id).cloned().collect();
+        for key in waiting {
+            self.complete_step(&key, |step, used| step.finish_with(child, used));
+        }
+    }
+
+    /// Cancels a limited number of the jobs whose parents have finished. The next `Tick` is due at once if any remain.
+    pub(crate) fn cancel_orphans(&mut self) {
+        for _ in 0..ORPHANS_MAX {
+            let Some(orphan) = self.steps.orphans.remove_first() else {
+                return;
+            };
+            if let Some(number) = self.live_number(orphan.job) {
+                self.cancel_live(self.tenant_of_job(number), number, None);
+            }
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! Adds, completes and removes the steps of live jobs. Every change to a step passes through this module, which keeps
+//! the quota, the state hash and suspended jobs up to date.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::row::{Envelope, OrphanRow, Step, StepRow, StepSource, StepState};
+use super::table::{Key, key};
+use crate::collections::refs::{JobRef, TenantRef};
+use crate::core::Core;
+use crate::event::ReceivedEvent;
+use crate::jobs::job::{JobError, JobRow, JobState};
+use crate::memory::Demand;
+use crate::protocol::hash::{Effect, digest};
+use crate::protocol::ids::{JobId, Name, TenantId};
+use crate::protocol::reply::{Event, Refusal};
+use crate::ranges::{STEP_BYTES_MAX, STEPS_BYTES_MAX};
+
+/// The size of steps and signals that a job may store even if its tenant has used its share of the memory, because
+/// they help the job to finish.
+const BYTES_BEYOND_SHARE: u64 = 64 << 10;
+
+impl Step {
+    /// Completes the step with `result`, or fails it if the result is too large for a job whose steps already have
+    /// `used` bytes.
+    pub(super) fn succeed_if_it_fits(&mut self, result: &Bytes, used: usize) {
+        let (bytes, left) = (result.len(), STEPS_BYTES_MAX.saturating_sub(used));
+        if bytes <= STEP_BYTES_MAX.min(left) {
+            (self.state, self.result) = (StepState::Succeeded, result.clone());
+            return;
+        }
+        let message = format!(
+            "the result has {bytes} bytes, but a step holds at most {STEP_BYTES_MAX} bytes, and {left} of the job's \
+             {STEPS_BYTES_MAX} bytes for steps are left"
+        );
+        self.fail(JobError {
+            class: "StepTooLarge".into(),
+            message: message.into(),
+            details: "".into(),
+        });
+    }
+
+    pub(super) fn fail(&mut self, error: JobError) {
+        (self.state, self.error) = (StepState::Failed, Some(Box::new(error)));
+    }
+
+    /// Completes a wait for an event, in a job whose steps have `used` bytes.
+    pub(super) fn receive(&mut self, event: &ReceivedEvent, used: usize) {
+        self.envelope = Some(Box::new(Envelope {
+            id: event.id.clone(),
+            content_type: event.payload.content_type.clone(),
+            encoding: event.payload.encoding,
+            fingerprint: 0,
+        }));
+        self.succeed_if_it_fits(&event.payload.data, used);
+    }
+}
+
+impl Core {
+    pub(super) fn tenant_of_job(&self, number: JobRef) -> TenantRef {
+        self.dispatch.lanes()[self.jobs[number].lane].tenant
+    }
+
+    /// Returns the position for the next step that a job opens or completes.
+    pub(super) fn next_position(&self, job: JobId) -> u32 {
+        let positions = self.steps.of(job).map(|step| step.opened.max(step.position));
+        positions.max().unwrap_or(0) + 1
+    }
+
+    /// Checks that a job may use `memory` more bytes for steps or signals.
+    pub(super) fn check_step_memory(&self, number: JobRef, memory: u64) -> Result<(), Refusal> {
+        let used = self.steps.bytes_of(self.jobs[number].spec.id);
+        if used + memory <= BYTES_BEYOND_SHARE && !self.is_memory_exhausted() {
+            return Ok(());
+        }
+        let tenant = self.tenants[self.tenant_of_job(number)].row.id;
+        self.check_memory(tenant, Demand::carried(memory))
+    }
+
+    /// Stores a new or changed step as it is.
+    pub(super) fn put_step(&mut self, number: JobRef, step: Step) {
+        // Only jobs with cold fields are checked for steps, so that other jobs do not pay for the lookup.
+        self.jobs[number].rare();
+        let (job, owner) = (self.jobs[number].spec.id, self.tenant_of_job(number));
+        let (tenant, bytes) = (self.tenants[owner].row.id, step.bytes() as u64);
+        self.effects
+            .note(Effect::StepKept, (job.0 >> 64) as u64 ^ job.0 as u64, digest(&step));
+        let replaced = self.steps.put(StepRow { job, tenant, step });
+        let used = &mut self.tenants[owner].bytes;
+        *used = *used + bytes - replaced as u64;
+    }
+
+    /// Stores a step that has been opened or has completed in this log entry, and resumes its job if that was the last
+    /// step that the job needed.
+    pub(super) fn record_step(&mut self, number: JobRef, mut step: Step, position: u32) {
+        step.index = self.entry.index;
+        let completes = !step.is_pending();
+        if completes {
+            (step.position, step.completed_at) = (position, self.meta.now);
+        }
+        let awaited_by = step.awaited_by;
+        self.entry.events.push(Event::StepChanged(Box::new(StepRow {
+            job: self.jobs[number].spec.id,
+            tenant: self.tenants[self.tenant_of_job(number)].row.id,
+            step: step.clone(),
+        })));
+        self.put_step(number, step);
+        if completes {
+            self.count_completion(number, awaited_by);
+        }
+    }
+
+    /// Completes a pending step. `outcome` receives the step and the size of its job's steps.
+    pub(super) fn complete_step(&mut self, key: &Key, outcome: impl FnOnce(&mut Step, usize)) {
+        let (Some(number), Some(mut step)) = (self.live_number(key.0), self.steps.get(key).cloned()) else {
+            return;
+        };
+        outcome(&mut step, self.steps.totals(key.0).step_bytes);
+        self.record_step(number, step, self.next_position(key.0));
+    }
+
+    /// Completes the timer or times out the wait that is due first, and returns whether there was one.
+    pub(crate) fn complete_due_step(&mut self) -> bool {
+        let first = self.steps.first_timer(self.meta.clock_offset);
+        let Some(key) = first.filter(|(at, _)| *at <= self.meta.now).map(|(_, key)| key.clone()) else {
+            return false;
+        };
+        self.complete_step(&key, |step, _| {
+            step.state = match step.source {
+                StepSource::Timer { .. } => StepState::Succeeded,
+                _ => StepState::TimedOut,
+            };
+        });
+        true
+    }
+
+    /// Delivers an event to the steps that are waiting for it, and returns their jobs.
+    pub(crate) fn deliver_to_steps(
+        &mut self,
+        topic: &(TenantId, Name, Name),
+        event: &Arc<ReceivedEvent>,
+    ) -> Vec<JobId> {
+        let waiting: Vec<Key> = self.steps.waiting_for(topic).cloned().collect();
+        for key in &waiting {
+            self.complete_step(key, |step, used| step.receive(event, used));
+            self.charge_copies(self.steps.get(key).map_or(0, |step| step.result.len() as u64));
+        }
+        let mut jobs: Vec<JobId> = waiting.into_iter().map(|(job, ..)| job).collect();
+        jobs.dedup();
+        jobs
+    }
+
+    /// Returns a live job's steps and signals, in the order in which they were recorded.
+    pub fn steps_of(&self, job: JobId) -> Vec<Step> {
+        let rare = self.live_number(job).and_then(|number| self.jobs[number].rare.as_ref());
+        let Some(rare) = rare else { return Vec::new() };
+        let mut steps: Vec<Step> = rare.steps.iter().chain(self.steps.of(job)).cloned().collect();
+        steps.sort_by_key(Step::recorded);
+        steps
+    }
+
+    /// Adds a live job's steps to a row that is returned to a reader.
+    pub(crate) fn add_steps_to_row(&self, row: &mut JobRow) {
+        row.steps = self.steps_of(row.spec.id);
+        let changed = row.steps.iter().map(|step| step.index).max();
+        row.changed_index = row.changed_index.max(changed.unwrap_or(0));
+    }
+
+    /// Removes and returns the rows of a job's steps for which `is_removed` returns true. Their open child jobs are
+    /// cancelled at the end of the log entry, unless they are detached.
+    pub(crate) fn take_steps(
+        &mut self,
+        tenant: TenantRef,
+        job: JobId,
+        is_removed: impl Fn(&Step) -> bool,
+    ) -> Vec<Step> {
+        let removed = self.steps.of(job).filter(|step| is_removed(step));
+        let keys: Vec<Key> = removed.map(|step| key(job, &step.id())).collect();
+        let mut steps: Vec<Step> = keys.iter().filter_map(|key| self.steps.remove(key)).collect();
+        steps.sort_by_key(Step::recorded);
+        for step in &steps {
+            self.tenants[tenant].bytes -= step.bytes() as u64;
+            if let StepSource::Child {
+                job, detached: false, ..
+            } = step.source
+                && step.is_pending()
+                && self.steps.parents_of(job).next().is_none()
+            {
+                self.steps.orphans.insert(OrphanRow { job });
+            }
+        }
+        steps
+    }
+
+    /// Moves the steps of a job that has just finished into its row for the history. A succeeded job cannot be
+    /// redriven, so it keeps no results.
+    pub(crate) fn move_steps_to_row(&mut self, tenant: TenantRef, row: &mut JobRow) {
+        let mut steps = self.take_steps(tenant, row.spec.id, |_| true);
+        if row.state == JobState::Succeeded {
+            row.steps.clear();
+            for step in &mut steps {
+                step.result = Bytes::new();
+            }
+        }
+        row.steps.extend(steps);
+        row.awaited_steps = 0;
+    }
+}

@@ -1,0 +1,189 @@
+//! Opens the waits of a running job.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::command::{NewStep, NewWait, OpenSteps};
+use super::row::{Step, StepId, StepSource, StepState, check_name};
+use super::table::key;
+use crate::apply::out_of_range;
+use crate::collections::refs::JobRef;
+use crate::core::Core;
+use crate::event::ReceivedEvent;
+use crate::jobs::job::JobSpec;
+use crate::protocol::ids::{JobId, Millis, Timestamp};
+use crate::protocol::reply::{Refusal, Reply};
+use crate::ranges::{SIGNALS_MAX, STEP_WAIT_MAX, STEPS_MAX, WAITERS_MAX};
+
+/// A wait that has been validated and does not exist yet.
+struct PlannedStep {
+    step: Step,
+    /// Whether a wait for an event ignores the retained event.
+    only_new: bool,
+}
+
+impl Core {
+    pub(super) fn open_steps(&mut self, open: OpenSteps) -> Result<Reply, Refusal> {
+        let number = self.leased_job(&open.tenant, open.job, open.lease)?;
+        self.move_inline_steps(number);
+        let (mut requested, mut ids) = (Vec::new(), BTreeSet::new());
+        let (mut planned, mut children) = (Vec::new(), Vec::new());
+        let mut specs = open.children.into_iter();
+        for new in open.steps {
+            let (step, child) = self.plan_step(new, &mut specs)?;
+            let id = step.step.id();
+            if !ids.insert(id.clone()) {
+                let given = format!("{:?} twice", id.name);
+                return Err(out_of_range("steps.name", given, "a unique name for each step"));
+            }
+            if let Some(known) = self.steps.get(&key(open.job, &id)) {
+                known.check_type(&step.step.source)?;
+            } else {
+                children.extend(child.map(|child| self.as_child_of_step(number, &step.step, child)));
+                planned.push(step);
+            }
+            requested.push(id);
+        }
+        if !planned.is_empty() {
+            self.check_new_steps(number, &planned)?;
+            self.check_children(number, &children)?;
+        }
+        for child in children {
+            self.accept_child(child);
+        }
+        for (position, planned) in (self.next_position(open.job)..).zip(planned) {
+            self.open_step(number, planned, position);
+        }
+        Ok(Reply::Steps(self.steps_for_reply(open.job, &requested, open.after)))
+    }
+
+    /// Validates a new wait, and returns its pending step and its child job, which it takes from `children`.
+    fn plan_step(
+        &self,
+        new: NewStep,
+        children: &mut impl Iterator<Item = JobSpec>,
+    ) -> Result<(PlannedStep, Option<JobSpec>), Refusal> {
+        check_name("steps.name", &new.name)?;
+        let now = self.meta.now;
+        let timeout_at = |timeout| match timeout {
+            0 => Ok(0),
+            _ => after(now, "steps.timeout", timeout),
+        };
+        let only_new = matches!(new.wait, NewWait::Event { only_new: true, .. });
+        let mut child = None;
+        let (source, until) = match new.wait {
+            NewWait::Sleep(delay) => (
+                StepSource::Timer { wall_clock: false },
+                after(now, "steps.timer.delay", delay)?,
+            ),
+            NewWait::SleepUntil(at) => {
+                after(now, "steps.timer.at", at.saturating_sub(self.time_of_day()))?;
+                (StepSource::Timer { wall_clock: true }, at)
+            }
+            NewWait::Event { name, key, timeout, .. } => (StepSource::Event { name, key }, timeout_at(timeout)?),
+            NewWait::Child { detached } => {
+                let missing = || out_of_range("steps.child.job", "missing", "a job");
+                let spec = child.insert(children.next().ok_or_else(missing)?);
+                let source = StepSource::Child {
+                    job: spec.id,
+                    kind: spec.kind.clone(),
+                    detached,
+                    state: None,
+                };
+                (source, 0)
+            }
+            NewWait::Signal { number, timeout } => {
+                // Each number is used up by a signal or by a wait that timed out.
+                let highest = SIGNALS_MAX + STEPS_MAX;
+                if !(1..=highest).contains(&(number as usize)) {
+                    return Err(out_of_range("steps.signal.number", number, &format!("1 to {highest}")));
+                }
+                (StepSource::Signal { number }, timeout_at(timeout)?)
+            }
+        };
+        let step = Step {
+            name: new.name,
+            state: StepState::Pending,
+            source,
+            opened_at: now.max(1),
+            until,
+            ..Step::default()
+        };
+        Ok((PlannedStep { step, only_new }, child))
+    }
+
+    /// Checks the limits on the job's steps, on memory and on the waiters for each event.
+    fn check_new_steps(&self, number: JobRef, planned: &[PlannedStep]) -> Result<(), Refusal> {
+        let steps = || planned.iter().map(|planned| &planned.step);
+        self.check_step_limits(self.jobs[number].spec.id, planned.len(), steps().map(Step::bytes).sum())?;
+        let tenant = self.tenants[self.tenant_of_job(number)].row.id;
+        let mut memory = steps().map(Step::memory).sum();
+        for planned in planned {
+            let StepSource::Event { name, key } = &planned.step.source else {
+                continue;
+            };
+            if let Some(event) = self.retained_event_for_step(number, planned) {
+                memory += event.bytes() as u64;
+            } else if self.steps.waiter_count(&(tenant, name.clone(), key.clone())) >= WAITERS_MAX {
+                let allowed = format!("an event for which fewer than {WAITERS_MAX} steps wait");
+                let given = format!("{name} with the key {key:?}");
+                return Err(out_of_range("steps.event", given, &allowed));
+            }
+        }
+        self.check_step_memory(number, memory)
+    }
+
+    /// Returns the retained event that a new wait receives at once, unless its job has already received that event.
+    fn retained_event_for_step(&self, number: JobRef, planned: &PlannedStep) -> Option<Arc<ReceivedEvent>> {
+        let StepSource::Event { name, key } = &planned.step.source else {
+            return None;
+        };
+        let topic = (
+            self.tenants[self.tenant_of_job(number)].row.id,
+            name.clone(),
+            key.clone(),
+        );
+        let row = self.waits.kept.get(&topic);
+        let event = &row.filter(|row| row.until > self.meta.now && !planned.only_new)?.event;
+        let spec = &self.jobs[number].spec;
+        let by_job = spec.wait().and_then(|wait| wait.event.as_ref()).map(|event| &event.id);
+        let steps = self.steps.of(spec.id).filter(|step| step.source == planned.step.source);
+        let mut received = steps.filter_map(|step| Some(&step.envelope.as_ref()?.id)).chain(by_job);
+        (!received.any(|id| *id == event.id)).then(|| Arc::clone(event))
+    }
+
+    /// Stores a new wait, which completes at once if its time has passed or its event is retained.
+    fn open_step(&mut self, number: JobRef, planned: PlannedStep, position: u32) {
+        let event = self.retained_event_for_step(number, &planned);
+        let mut step = planned.step;
+        step.opened = position;
+        if let Some(event) = event {
+            let used = self.steps.totals(self.jobs[number].spec.id).step_bytes + step.bytes();
+            step.receive(&event, used);
+            self.charge_copies(step.result.len() as u64);
+        } else if matches!(step.source, StepSource::Timer { .. })
+            && step.due_at(self.meta.clock_offset) <= self.meta.now
+        {
+            step.state = StepState::Succeeded;
+        }
+        self.record_step(number, step, position);
+    }
+
+    /// Returns the requested steps, followed by the other waits and signals that completed after a position. A worker
+    /// therefore always knows a prefix of the order of completion, and every replay of a race has the same winner.
+    fn steps_for_reply(&self, job: JobId, requested: &[StepId], after: u32) -> Vec<Step> {
+        let own = requested.iter().filter_map(|id| self.steps.get(&key(job, id)));
+        let is_news = |step: &&Step| step.position > after && step.source != StepSource::Function;
+        let others = self.steps.of(job).filter(is_news);
+        let others = others.filter(|step| !requested.contains(&step.id()));
+        own.chain(others).cloned().collect()
+    }
+}
+
+/// Returns the time at which a wait of this length ends.
+fn after(now: Timestamp, field: &str, wait: Millis) -> Result<Timestamp, Refusal> {
+    if wait > STEP_WAIT_MAX {
+        return Err(out_of_range(field, format!("{wait} ms from now"), "at most 3650 days"));
+    }
+    Ok(now.saturating_add(wait))
+}

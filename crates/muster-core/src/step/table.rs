@@ -1,0 +1,228 @@
+//! The table of all live jobs' steps, and the indexes that are derived from it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::row::{OrphanRow, Step, StepId, StepRow, StepSource};
+use crate::jobs::timer::replicated;
+use crate::memory::TenantTotals;
+use crate::protocol::ids::{JobId, Name, TenantId, Timestamp};
+use crate::storage::rows::{Rows, Stored};
+
+/// The memory overhead of a step in bytes, excluding its text and result: its row, its index entries and its share of
+/// the job's totals.
+const STEP_MEMORY: u64 = 512;
+
+/// The key of a step's row: the job, the signal number and the name.
+pub(super) type Key = <StepRow as Stored>::Key;
+/// The tenant, name and key of an event.
+type Topic = (TenantId, Name, Name);
+
+pub(super) fn key(job: JobId, id: &StepId) -> Key {
+    (job, id.signal, id.name.clone())
+}
+
+/// The steps of all live jobs.
+#[derive(Debug, Default)]
+pub(crate) struct Steps {
+    pub(crate) rows: Rows<StepRow>,
+    pub(crate) orphans: Rows<OrphanRow>,
+    pub(super) index: Index,
+}
+
+/// Counts and sizes of one job's steps.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Totals {
+    /// The number of steps that the handler has stored or opened.
+    pub(super) steps: usize,
+    /// The size of the steps other than signals.
+    pub(super) step_bytes: usize,
+    /// The number of signals that have arrived.
+    pub(super) signals: usize,
+    /// The size of the signals, including the waits for them.
+    pub(super) signal_bytes: usize,
+    /// The number of waits that the handler has opened.
+    pub(super) waits: usize,
+    /// The number of child jobs that have not finished.
+    pub(super) open_children: usize,
+}
+
+impl Totals {
+    fn update(&mut self, step: &Step, sign: isize) {
+        let is_signal = step.signal_number() != 0;
+        let add = |total: &mut usize, applies: bool, amount: usize| {
+            *total = total.wrapping_add_signed(sign * if applies { amount as isize } else { 0 });
+        };
+        add(&mut self.steps, step.opened != 0, 1);
+        add(&mut self.step_bytes, !is_signal, step.bytes());
+        add(&mut self.signals, is_signal && step.envelope.is_some(), 1);
+        add(&mut self.signal_bytes, is_signal, step.bytes());
+        add(&mut self.waits, step.opened_at != 0, 1);
+        add(&mut self.open_children, step.is_pending() && step.child().is_some(), 1);
+    }
+}
+
+/// The values that are derived from the steps' rows.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Index {
+    totals: BTreeMap<JobId, Totals>,
+    /// The pending steps that complete at a replicated time (first set) or at a wall-clock time (second set).
+    timers: [BTreeSet<(Timestamp, Key)>; 2],
+    /// The pending steps that wait for each event.
+    events: BTreeMap<Topic, BTreeSet<Key>>,
+    /// Each unfinished child job with a step that waits for it. A child has several such steps only if its parent was
+    /// redriven more than once.
+    children: BTreeSet<(JobId, Key)>,
+    /// The memory that steps use in addition to `bytes`.
+    overhead: TenantTotals,
+    /// The sum of [`Step::bytes`], which also counts towards the tenants' quotas.
+    bytes: u64,
+}
+
+fn toggle<T: Ord>(set: &mut BTreeSet<T>, item: T, is_present: bool) {
+    if is_present {
+        set.insert(item);
+    } else {
+        set.remove(&item);
+    }
+}
+
+impl Index {
+    /// Adds a row to the index, or removes it if `is_present` is false.
+    pub(super) fn update(&mut self, row: &StepRow, is_present: bool) {
+        let step = &row.step;
+        let totals = self.totals.entry(row.job).or_default();
+        totals.update(step, if is_present { 1 } else { -1 });
+        if *totals == Totals::default() {
+            self.totals.remove(&row.job);
+        }
+        if is_present {
+            self.overhead.add(row.tenant, overhead(step));
+            self.bytes += step.bytes() as u64;
+        } else {
+            self.overhead.remove(row.tenant, overhead(step));
+            self.bytes -= step.bytes() as u64;
+        }
+        if step.is_pending() {
+            self.update_pending(row, is_present);
+        }
+    }
+
+    fn update_pending(&mut self, row: &StepRow, is_present: bool) {
+        let (step, own) = (&row.step, Stored::key(row));
+        if step.until != 0 {
+            let timers = &mut self.timers[usize::from(step.waits_for_wall_clock())];
+            toggle(timers, (step.until, own.clone()), is_present);
+        }
+        match &step.source {
+            StepSource::Event { name, key } => {
+                let topic = (row.tenant, name.clone(), key.clone());
+                let waiters = self.events.entry(topic.clone()).or_default();
+                toggle(waiters, own, is_present);
+                if waiters.is_empty() {
+                    self.events.remove(&topic);
+                }
+            }
+            StepSource::Child { job, .. } => toggle(&mut self.children, (*job, own), is_present),
+            _ => {}
+        }
+    }
+}
+
+fn overhead(step: &Step) -> u64 {
+    STEP_MEMORY + step.description_bytes() as u64
+}
+
+impl Step {
+    /// Returns the approximate memory usage of the step and its row, in bytes.
+    pub(crate) fn memory(&self) -> u64 {
+        overhead(self) + self.bytes() as u64
+    }
+}
+
+impl Steps {
+    pub(crate) fn restore(&mut self, row: StepRow) -> Result<(), String> {
+        self.index.update(&row, true);
+        self.rows.restore(row)
+    }
+
+    pub(super) fn get(&self, key: &Key) -> Option<&Step> {
+        self.rows.get(key).map(|row| &row.step)
+    }
+
+    /// Adds a row, or replaces the one with its key. Returns the size of the replaced step.
+    pub(super) fn put(&mut self, row: StepRow) -> usize {
+        let before = self.rows.get(&Stored::key(&row));
+        let replaced = before.map_or(0, |before| {
+            self.index.update(before, false);
+            before.step.bytes()
+        });
+        self.index.update(&row, true);
+        self.rows.insert(row);
+        replaced
+    }
+
+    pub(super) fn remove(&mut self, key: &Key) -> Option<Step> {
+        let row = self.rows.remove(key)?;
+        self.index.update(&row, false);
+        Some(row.step)
+    }
+
+    /// Returns a job's steps in the order of their ids.
+    pub(crate) fn of(&self, job: JobId) -> impl Iterator<Item = &Step> {
+        let rows = self.rows.after(Some((job, 0, Name::default())));
+        rows.take_while(move |row| row.job == job).map(|row| &row.step)
+    }
+
+    pub(super) fn totals(&self, job: JobId) -> Totals {
+        self.index.totals.get(&job).copied().unwrap_or_default()
+    }
+
+    /// Returns the bytes of a job's steps and signals that count towards its tenant's quota.
+    pub(crate) fn bytes_of(&self, job: JobId) -> u64 {
+        let totals = self.totals(job);
+        (totals.step_bytes + totals.signal_bytes) as u64
+    }
+
+    /// Returns whether the job's handler has opened a wait. Such a job counts as running for its unique key.
+    pub(crate) fn has_waits(&self, job: JobId) -> bool {
+        self.totals(job).waits > 0
+    }
+
+    /// Returns the pending step that is due first, and its replicated time.
+    pub(super) fn first_timer(&self, clock_offset: i64) -> Option<(Timestamp, &Key)> {
+        let [relative, wall_clock] = &self.index.timers;
+        let relative = relative.first().map(|(at, key)| (*at, key));
+        let wall_clock = wall_clock.first().map(|(at, key)| (replicated(*at, clock_offset), key));
+        relative.into_iter().chain(wall_clock).min()
+    }
+
+    /// Returns the replicated time at which the next timer completes or the next wait times out.
+    pub(crate) fn first_due(&self, clock_offset: i64) -> Option<Timestamp> {
+        self.first_timer(clock_offset).map(|(at, _)| at)
+    }
+
+    /// Returns the pending steps that wait for an event.
+    pub(super) fn waiting_for(&self, topic: &Topic) -> impl Iterator<Item = &Key> {
+        self.index.events.get(topic).into_iter().flatten()
+    }
+
+    /// Returns the number of pending steps that wait for an event.
+    pub(crate) fn waiter_count(&self, topic: &Topic) -> usize {
+        self.index.events.get(topic).map_or(0, BTreeSet::len)
+    }
+
+    /// Returns the pending steps that wait for a child job.
+    pub(super) fn parents_of(&self, child: JobId) -> impl Iterator<Item = &Key> {
+        let from = self.index.children.range((child, (JobId(0), 0, Name::default()))..);
+        from.take_while(move |(job, _)| *job == child).map(|(_, key)| key)
+    }
+
+    pub(crate) fn memory(&self) -> u64 {
+        self.index.overhead.total() + self.index.bytes
+    }
+
+    /// Returns the memory that a tenant's steps use in addition to the bytes that count towards its quota.
+    pub(crate) fn overhead_of(&self, tenant: TenantId) -> u64 {
+        self.index.overhead.of(tenant)
+    }
+}

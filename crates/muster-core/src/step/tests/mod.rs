@@ -1,0 +1,3 @@
+//! Tests of durable steps.
+
+mod function;
