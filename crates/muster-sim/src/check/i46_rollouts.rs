@@ -10,7 +10,27 @@ use crate::history::{AcceptedJob, BUILD_LABEL, Effect, Id, LimitLevel, Name, Rol
 #[derive(Default)]
 struct Rollout<'f> {
     build: &'f str,
+    is_active: bool,
+    promoted: Option<&'f str>,
     rolled_back: BTreeSet<&'f str>,
+}
+
+impl<'f> Rollout<'f> {
+    fn start(&mut self, build: &'f str) {
+        // The cluster starts another build only after the active rollout has ended. An automatic rollback is not
+        // recorded if the same log entry replaces the rollout.
+        if self.is_active && self.build != build {
+            self.roll_back();
+        }
+        let was_rolled_back = self.rolled_back.remove(build);
+        self.is_active |= was_rolled_back || self.promoted != Some(build);
+        self.build = build;
+    }
+
+    fn roll_back(&mut self) {
+        self.rolled_back.insert(self.build);
+        self.is_active = false;
+    }
 }
 
 /// The rollouts of worker builds, as a checker reconstructs them up to some point in the log.
@@ -23,16 +43,13 @@ impl<'f> Rollouts<'f> {
             RolloutChange::Deleted => {
                 self.0.remove(target);
             }
-            RolloutChange::Started(build) => {
+            RolloutChange::Started(build) => self.0.entry(target).or_default().start(build),
+            RolloutChange::RolledBack | RolloutChange::Failed => self.0.entry(target).or_default().roll_back(),
+            RolloutChange::Promoted => {
                 let rollout = self.0.entry(target).or_default();
-                rollout.build = build;
-                rollout.rolled_back.remove(rollout.build);
+                (rollout.is_active, rollout.promoted) = (false, Some(rollout.build));
             }
-            RolloutChange::RolledBack | RolloutChange::Failed => {
-                let rollout = self.0.entry(target).or_default();
-                rollout.rolled_back.insert(rollout.build);
-            }
-            RolloutChange::Changed | RolloutChange::Promoted => {}
+            RolloutChange::Changed => {}
         }
     }
 
@@ -119,6 +136,7 @@ mod tests {
                 &|history| starts_after(history, &[RolloutChange::RolledBack]),
                 &|history| starts_after(history, &[RolloutChange::Failed]),
                 &|history| starts_after(history, &[RolloutChange::Failed, RolloutChange::Started("v3".into())]),
+                &|history| starts_after(history, &[RolloutChange::Started("v3".into())]),
             ],
         );
     }
