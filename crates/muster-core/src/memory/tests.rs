@@ -251,6 +251,7 @@ fn steps_and_checkpoints_do_not_grow_once_memory_is_exhausted() {
     let step = Step {
         name: "charge".into(),
         result: vec![1; 100].into(),
+        ..Step::default()
     };
     let reply = bed.one(Command::KeepStep(Box::new(StepReport {
         tenant: "default".into(),

@@ -1,11 +1,9 @@
-//! Tests of durable steps.
+//! Tests of function steps.
 
-use bytes::Bytes;
+use super::*;
+use crate::ranges::{STEP_BYTES_MAX, STEPS_MAX};
 
-use crate::testing::*;
-use crate::*;
-
-fn report(bed: &Harness, job: u128, name: &str, result: &str) -> Command {
+pub(super) fn report(bed: &Harness, job: u128, name: &str, result: &str) -> Command {
     let lease = bed.row(job).lease.expect("it runs").id;
     step(job, lease, name, result)
 }
@@ -18,6 +16,7 @@ fn step(job: u128, lease: LeaseId, name: &str, result: &str) -> Command {
         step: Step {
             name: name.into(),
             result: Bytes::copy_from_slice(result.as_bytes()),
+            ..Step::default()
         },
     }))
 }
@@ -90,26 +89,74 @@ fn next_attempt_receives_steps_and_stale_lease_adds_none() {
     assert_eq!(assigned_steps(&bed), ["charge", "ship"]);
     bed.end(2, succeeded());
     let row = bed.ended(2);
-    assert!(
-        row.steps.is_empty() && row.spec.extras.is_none(),
-        "nobody needs them any more"
-    );
+    assert!(row.spec.extras.is_none());
+    let kept: Vec<_> = row.steps.iter().map(|step| (&*step.name, step.result.len())).collect();
+    assert_eq!(kept, [("charge", 0), ("ship", 0)], "a succeeded job keeps no results");
 }
 
 #[test]
 fn step_names_sizes_and_count_are_limited() {
-    let mut bed = Harness::new();
+    for (level, count, bytes) in [(THIRD_RELEASE, 100, 64 << 10), (LEVEL_MAX, STEPS_MAX, STEP_BYTES_MAX)] {
+        let mut bed = Harness::at_level(level);
+        bed.open(1, 9);
+        bed.enqueue(job(1));
+        for (name, result) in [(String::new(), 0), ("n".repeat(129), 0), ("n".into(), bytes + 1)] {
+            assert!(error_of(bed.keep(1, &name, &"r".repeat(result))).contains("bytes long"));
+        }
+        let all = (0..count).map(|number| report(&bed, 1, &number.to_string(), "r"));
+        assert!(bed.all(all.collect()).iter().all(|reply| *reply == Reply::Done));
+        assert!(error_of(bed.keep(1, "more", "")).contains(&format!("at most {count} steps")));
+    }
+}
+
+#[test]
+fn steps_count_towards_their_total_size_and_the_quota() {
+    let mut bed = running(job(1));
+    let largest = "r".repeat(STEP_BYTES_MAX);
+    for name in ["1", "2", "3", "4", "5", "6", "7"] {
+        assert_eq!(bed.keep(1, name, &largest), Reply::Done);
+    }
+    assert!(error_of(bed.keep(1, "8", &largest)).contains("at most 2097152 bytes"));
+    let used = |bed: &Harness| bed.core.tenants.values().map(|tenant| tenant.bytes).sum::<u64>();
+    assert_eq!(used(&bed), job(1).bytes() + 7 * (1 + STEP_BYTES_MAX as u64));
+    bed.end(1, succeeded());
+    assert_eq!(used(&bed), 0);
+}
+
+#[test]
+fn new_step_rewrites_neither_its_job_nor_other_steps() {
+    let mut bed = running(job(1));
+    bed.keep(1, "first", "17");
+    bed.core.take_changes();
+    bed.keep(1, "second", "18");
+    let rows = bed.core.take_changes().put;
+    let keys: Vec<RowKey> = rows.iter().map(Row::key).collect();
+    assert_eq!(keys, [RowKey::Meta, RowKey::Step(JobId(1), 0, "second".into())]);
+}
+
+#[test]
+fn steps_from_before_the_upgrade_are_kept_in_order() {
+    let mut bed = Harness::at_level(THIRD_RELEASE);
     bed.open(1, 9);
     bed.enqueue(job(1));
-    let refused = |reply: Reply| matches!(reply, Reply::Refused(Refusal::OutOfRange { .. }));
-    for (name, result) in [(String::new(), 0), ("n".repeat(129), 0), ("n".into(), STEPS_BYTES_MAX)] {
-        let command = report(&bed, 1, &name, &"r".repeat(result));
-        assert!(refused(bed.one(command)), "{} {result}", name.len());
-    }
-    let all = (0..STEPS_MAX)
-        .map(|number| report(&bed, 1, &number.to_string(), "r"))
-        .collect();
-    assert!(bed.all(all).iter().all(|reply| *reply == Reply::Done));
-    let more = report(&bed, 1, "more", "");
-    assert!(refused(bed.one(more)));
+    bed.keep(1, "z", "17");
+    bed.keep(1, "a", "18");
+    assert!(!bed.core.rows().iter().any(|row| matches!(row, Row::Step(_))));
+    assert!(matches!(bed.send(1, "go", "id", ""), Reply::Refused(_)));
+    bed.one(Command::SetLevel { level: LEVEL_MAX });
+    assert_eq!(bed.keep(1, "z", "17"), Reply::Done, "a retry");
+    bed.sleep(1, "nap", 5);
+    bed.tick();
+    assert_eq!(assigned_steps(&bed), ["z", "a", "nap"]);
+    assert_eq!(bed.step(1, &named("z")).result, "17");
+}
+
+#[test]
+fn name_of_another_type_is_rejected() {
+    let mut bed = running(job(1));
+    bed.keep(1, "charge", "17");
+    bed.wait(1, "nap", NewWait::Sleep(5));
+    let timer = bed.open_command(1, vec![("charge", NewWait::Sleep(5))], Vec::new());
+    assert!(error_of(bed.one(timer)).contains("has the type function, not timer"));
+    assert!(error_of(bed.keep(1, "nap", "")).contains("has the type timer, not function"));
 }

@@ -1,0 +1,119 @@
+//! Tests of the child jobs that steps start.
+
+use super::*;
+use crate::ranges::{CHILD_DEPTH_MAX, STEPS_MAX};
+
+#[test]
+fn child_starts_once_and_its_result_resumes_the_parent() {
+    let mut bed = running(job(1));
+    let first = bed.start(1, "pack", job(2), false);
+    assert_eq!(bed.made()[0].parent_step().map(|name| &**name), Some("pack"));
+    assert_eq!(bed.start(1, "pack", job(3), false), first);
+    assert_eq!(bed.state(3), None);
+    bed.await_steps(1, vec![named("pack")], 1);
+    bed.end(2, succeeded());
+    assert_eq!(bed.started(), [1]);
+    assert_eq!(bed.step(1, &named("pack")).result, "done");
+}
+
+#[test]
+fn step_fails_with_the_error_of_its_child() {
+    let mut bed = running(job(1));
+    bed.call(1, "pack", job(2));
+    bed.end(2, failed(false, 0));
+    let step = bed.step(1, &named("pack"));
+    assert_eq!(
+        (step.state, &*step.error.unwrap().message),
+        (StepState::Failed, "it broke")
+    );
+    assert!(matches!(
+        step.source,
+        StepSource::Child {
+            state: Some(JobState::Dead),
+            ..
+        }
+    ));
+}
+
+#[test]
+fn rejected_child_opens_no_step() {
+    let mut bed = running(job(1));
+    let mut invalid = job(3);
+    invalid.options.max_attempts = 0;
+    let child = || NewWait::Child { detached: false };
+    let steps = vec![("nap", NewWait::Sleep(5)), ("a", child()), ("b", child())];
+    assert!(error_of(bed.one(bed.open_command(1, steps, vec![job(2), invalid]))).contains("max_attempts"));
+    let twice = vec![("a", child()), ("a", child())];
+    assert!(error_of(bed.one(bed.open_command(1, twice, vec![job(2), job(3)]))).contains("twice"));
+    assert_eq!((bed.step_names(1).len(), bed.core.live().total()), (0, 1));
+}
+
+#[test]
+fn finished_parent_cancels_its_descendants_unless_they_are_detached() {
+    let mut bed = running(job(1));
+    bed.start(1, "detached", job(2), true);
+    bed.call(1, "child", job(3));
+    bed.call(3, "grandchild", job(4));
+    bed.cancel(1);
+    assert_eq!(bed.ended(3).state, JobState::Cancelled);
+    assert_eq!((bed.row(2).cancel_asked, bed.row(4).cancel_asked), (false, true));
+}
+
+#[test]
+fn large_cascade_continues_in_the_next_tick() {
+    let mut bed = running(job(1));
+    let unserved = |id| JobSpec {
+        kind: "other".into(),
+        ..job(id)
+    };
+    bed.start(1, "middle", job(2), false);
+    let names: Vec<String> = (0..STEPS_MAX).map(|number| number.to_string()).collect();
+    let steps = names.iter().map(|name| (&**name, NewWait::Child { detached: false }));
+    bed.one(bed.open_command(2, steps.collect(), (10..).take(STEPS_MAX).map(unserved).collect()));
+    bed.await_steps(2, vec![named("0")], 1);
+    bed.end(1, succeeded());
+    assert_eq!((bed.core.live().total(), bed.tick()), (1, 0));
+    assert_eq!(bed.core.live().total(), 0);
+}
+
+#[test]
+fn child_that_needs_a_key_of_its_ancestor_is_rejected() {
+    let keyed = |id, policy| unique(id, "k", Until::Finished, policy);
+    let mut bed = running(strict(keyed(1, OnConflict::Reject)));
+    bed.call(1, "child", job(2));
+    assert!(
+        error_of(bed.start(2, "a", strict(job(3)), false)).contains("ordering key \"account\", which its ancestor")
+    );
+    assert!(error_of(bed.start(2, "a", keyed(3, OnConflict::Reject), false)).contains("unique key \"k\", which its"));
+    assert!(error_of(bed.start(2, "a", keyed(3, OnConflict::Replace), false)).contains("on_conflict"));
+    let queue = "other".into();
+    bed.call(
+        2,
+        "a",
+        JobSpec {
+            queue,
+            ..strict(job(3))
+        },
+    );
+}
+
+#[test]
+fn nesting_is_limited() {
+    let mut bed = running(job(1));
+    let deepest = CHILD_DEPTH_MAX as u128 + 1;
+    for parent in 1..deepest {
+        bed.call(parent, "child", job(parent + 1));
+    }
+    assert!(error_of(bed.start(deepest, "child", job(99), false)).contains("at most 16 levels"));
+}
+
+#[test]
+fn only_one_open_child_may_exceed_the_quota() {
+    let mut bed = running(job(1));
+    bed.jobs_max(1);
+    assert!(error_of(bed.start(1, "detached", job(2), true)).contains("jobs_max"));
+    assert!(matches!(bed.start(1, "a", job(2), false), Reply::Steps(_)));
+    assert!(error_of(bed.start(1, "b", job(3), false)).contains("jobs_max"));
+    bed.end(2, succeeded());
+    assert!(matches!(bed.start(1, "b", job(3), false), Reply::Steps(_)));
+}

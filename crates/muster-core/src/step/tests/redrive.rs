@@ -1,0 +1,93 @@
+//! Tests of the steps that a redrive inherits.
+
+use super::*;
+
+/// Redrives `old` as job 11 after `change` has edited the new job, and settles its children from `finished` or the live
+/// jobs.
+fn redrive(bed: &mut Harness, old: &JobRow, finished: &[JobRow], change: impl FnOnce(&mut JobSpec)) -> Reply {
+    let mut spec = Box::new(old.redriven(JobId(11), 1, u64::MAX, LEVEL_MAX));
+    change(&mut spec);
+    for child in spec.unsettled_children() {
+        let live = bed.core.job(child);
+        spec.settle_child(
+            child,
+            finished.iter().find(|job| job.spec.id == child).or(live.as_deref()),
+        );
+    }
+    let from = old.spec.id;
+    bed.one(Command::Redrive { from, spec, by: 0 })
+}
+
+#[test]
+fn redrive_keeps_results_signals_and_wake_times() {
+    let mut bed = running(job(1));
+    bed.keep(1, "charge", "17");
+    bed.send(1, "vote", "a", "yes");
+    bed.wait(1, "paid", event(0));
+    bed.wait(1, "vote", receive(2, 0));
+    bed.sleep(1, "nap", 60_000);
+    bed.cancel(1);
+    let old = bed.ended(1);
+    bed.now += 20_000;
+    redrive(&mut bed, &old, &[], |_| {});
+    assert_eq!(bed.step_names(11), ["charge", "vote", "nap"]);
+    bed.await_steps(11, vec![named("nap")], 1);
+    assert_eq!((bed.tick(), bed.started()), (40_000, vec![11]));
+}
+
+#[test]
+fn redrive_runs_only_the_unhandled_failure_again() {
+    let mut bed = running(job(1));
+    let mut finished = Vec::new();
+    for (name, child) in [("handled", 2), ("fatal", 3)] {
+        bed.call(1, name, job(child));
+        bed.end(child, failed(false, 0));
+        finished.push(bed.ended(child));
+    }
+    let (error, steps) = (JobError::default(), vec!["fatal".into(), "unknown".into()]);
+    let reply = bed.end(1, AttemptOutcome::StepsFailed { error, steps });
+    assert_eq!(reply, ReportReply::Accepted(JobState::Dead));
+    let old = bed.ended(1);
+    redrive(&mut bed, &old, &finished, |_| {});
+    assert_eq!(bed.step_names(11), ["handled"]);
+}
+
+#[test]
+fn redrive_adopts_live_and_succeeded_children() {
+    let mut bed = running(job(1));
+    bed.start(1, "succeeded", job(2), false);
+    bed.start(1, "cancelled", job(3), false);
+    bed.start(1, "live", job(4), true);
+    bed.end(1, failed(false, 0));
+    let old = bed.ended(1);
+    assert!(error_of(redrive(&mut bed, &old, &[], |_| {})).contains("still being cancelled"));
+    let mut finished = Vec::new();
+    for (child, outcome) in [(2, succeeded()), (3, AttemptOutcome::Cancelled)] {
+        bed.end(child, outcome);
+        finished.push(bed.ended(child));
+    }
+    let unsettled = bed.redrive(&old, 11);
+    assert!(matches!(unsettled, Reply::Refused(Refusal::SearchHistoryAgain { .. })));
+    redrive(&mut bed, &old, &finished, |_| {});
+    assert_eq!(bed.step_names(11), ["succeeded", "live"]);
+    assert_eq!(bed.step(11, &named("succeeded")).result, "done");
+    bed.await_steps(11, vec![named("live")], 1);
+    bed.end(4, succeeded());
+    assert_eq!(bed.started(), [11]);
+}
+
+#[test]
+fn redrive_from_a_step_drops_everything_recorded_since() {
+    let mut bed = running(job(1));
+    bed.keep(1, "z", "17");
+    bed.keep(1, "ask", "");
+    bed.send(1, "vote", "a", "no");
+    bed.keep(1, "a", "18");
+    bed.end(1, failed(false, 0));
+    let old = bed.ended(1);
+    redrive(&mut bed, &old, &[], |spec| {
+        assert!(spec.restart_from_step("unknown").is_err());
+        spec.restart_from_step("ask").unwrap();
+    });
+    assert_eq!(bed.step_names(11), ["z"]);
+}
