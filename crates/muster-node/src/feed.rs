@@ -131,7 +131,8 @@ impl Feed {
                     }
                 }
                 Event::JobEnded(row) if row.tenant == self.tenant && self.filter.fits(&row.spec, row.state) => {
-                    let bytes = ROW_BYTES + row.spec.payload.data.len() + row.result.len();
+                    let steps: usize = row.steps.iter().map(|step| size_of_val(step) + step.bytes()).sum();
+                    let bytes = ROW_BYTES + row.spec.payload.data.len() + row.result.len() + steps;
                     queue.add(FollowedJob::Ended(Arc::clone(row)), bytes);
                 }
                 _ => {}

@@ -185,6 +185,7 @@ impl NodeHub {
                 | Event::Ticked(_)
                 | Event::BatchChanged(_)
                 | Event::Published(_)
+                | Event::StepChanged(_)
                 | Event::Audited(_)
                 | Event::SessionOpened { .. } => {}
             }
@@ -219,6 +220,7 @@ impl NodeHub {
                     attempts: *attempts,
                 }),
                 Event::ProgressMade { job } => self.watches.notify(*job, || JobChange::Progress),
+                Event::StepChanged(row) => self.watches.notify(row.job, || JobChange::Progress),
                 Event::JobEnded(row) => self.watches.notify(row.spec.id, || JobChange::Ended(Arc::clone(row))),
                 _ => {}
             }

@@ -18,7 +18,7 @@ pub enum JobChange {
         /// The number of attempts that the job has started.
         attempts: u32,
     },
-    /// The running job reported progress.
+    /// The running job reported progress, or a step or signal of the job changed.
     Progress,
     /// The job finished.
     Ended(Arc<JobRow>),

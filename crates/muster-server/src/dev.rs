@@ -214,10 +214,10 @@ fn samples() -> HandlerRegistry {
 
 async fn echo(job: JobContext) -> Result<Bytes, HandlerError> {
     let data = job.job.payload.data.clone();
-    if data.len() > 64 << 10 {
+    if data.len() > muster_node::RESULT_BYTES_MAX {
         return Err(HandlerError::fatal(
             "too_large",
-            "the result exceeds the limit of 64 KiB",
+            "the result exceeds the limit of 256 KiB",
         ));
     }
     Ok(data)

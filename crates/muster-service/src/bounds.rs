@@ -69,7 +69,7 @@ pub const FETCH_WAIT_MAX: Millis = 60_000;
 /// Default time that a fetch call waits for jobs.
 pub const FETCH_WAIT_DEFAULT: Millis = 20_000;
 /// Maximum size of a job's result, in bytes.
-pub const RESULT_BYTES_MAX: usize = 64 << 10;
+pub const RESULT_BYTES_MAX: usize = muster_node::RESULT_BYTES_MAX;
 /// Maximum size of a job checkpoint: 64 KiB plus encryption overhead.
 pub const CHECKPOINT_BYTES_MAX: usize = (64 << 10) + 256;
 /// Maximum length of the name of the unit in which a job reports its progress, in bytes. Longer text is truncated.
@@ -106,6 +106,8 @@ pub(crate) const TITLE_BYTES_MAX: usize = 128;
 pub(crate) const EVENT_ID_BYTES_MAX: usize = 128;
 /// Maximum length of an event's key, in bytes.
 pub(crate) const EVENT_KEY_BYTES_MAX: usize = 256;
+/// Maximum length of a signal's id, in bytes.
+pub(crate) const SIGNAL_ID_BYTES_MAX: usize = 256;
 /// Maximum number of times that one call searches the history of finished jobs and finds the search outdated, after
 /// which the client is asked to retry.
 pub(crate) const SEARCHES_MAX: u32 = 3;

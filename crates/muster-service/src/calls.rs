@@ -3,9 +3,11 @@
 /// Passes the table of RPCs that neither stream nor wait to the macro `$consumer`. Long-running calls are declared with
 /// [`Service`](crate::Service), because each has its own stream types.
 ///
-/// An entry consists of the admission rule (`call`, or `call_with_jobs` if the request contains new jobs), the handler,
-/// and the message types. A call belongs under `per_job` if an application may make it for every job. Only those calls
-/// are compiled in this crate; `muster-admin-calls` compiles the others.
+/// An entry consists of the admission rule (`call`, or `call_with_jobs` if the request contains new jobs or a
+/// signal), the handler, and the message types.
+///
+/// A call belongs under `per_job` if an application may make it for every job. Only those calls are
+/// compiled in this crate; `muster-admin-calls` compiles the others.
 #[macro_export]
 macro_rules! call_table {
     ($consumer:ident) => {
@@ -15,8 +17,10 @@ macro_rules! call_table {
                 call_with_jobs enqueue_many(EnqueueManyRequest) -> EnqueueManyResponse;
                 call get_job(GetJobRequest) -> GetJobResponse;
                 call cancel_job(CancelJobRequest) -> CancelJobResponse;
+                call_with_jobs signal_job(SignalJobRequest) -> SignalJobResponse;
                 call heartbeat(HeartbeatRequest) -> HeartbeatResponse;
                 call keep_step(KeepStepRequest) -> KeepStepResponse;
+                call open_steps(OpenStepsRequest) -> OpenStepsResponse;
                 call confirm_start(ConfirmStartRequest) -> ConfirmStartResponse;
                 call report_attempt(ReportAttemptRequest) -> ReportAttemptResponse;
                 call_with_jobs run_workflow(RunWorkflowRequest) -> RunWorkflowResponse;

@@ -19,6 +19,7 @@ use crate::log::fixture as log_fixture;
 use crate::samples;
 use crate::samples::leases;
 use crate::samples::operations;
+use crate::samples::steps;
 use crate::samples::suspects;
 use crate::state::{Posting, generation, pack};
 
@@ -78,7 +79,11 @@ fn fixtures_decode_and_encode_unchanged() {
         decode_batch(bytes).unwrap()
     });
     assert_eq!(batch_stamp(&encode_batch(&small).unwrap()).unwrap(), small.stamped_at);
-    for (name, row) in samples::rows().into_iter().chain(operations::rows()) {
+    for (name, row) in samples::rows()
+        .into_iter()
+        .chain(operations::rows())
+        .chain(steps::rows())
+    {
         check(&format!("{name}-2"), &row, &encode_row(&row).unwrap(), |bytes| {
             decode_row(bytes).unwrap()
         });
@@ -171,6 +176,23 @@ fn suspect_encoding_is_stable() {
     });
     let job = suspects::job();
     check("job-suspect-2", &job, &encode_job(&job).unwrap(), |bytes| {
+        decode_job(bytes).unwrap()
+    });
+}
+
+#[test]
+fn step_encoding_is_stable() {
+    let batch = steps::batch();
+    check("batch-steps-2", &batch, &encode_batch(&batch).unwrap(), |bytes| {
+        decode_batch(bytes).unwrap()
+    });
+    let replies = steps::replies();
+    let encoded = encode_replies(&replies).unwrap();
+    check("replies-steps-2", &replies, &encoded, |bytes| {
+        decode_replies(bytes).unwrap()
+    });
+    let job = steps::job();
+    check("job-steps-2", &job, &encode_job(&job).unwrap(), |bytes| {
         decode_job(bytes).unwrap()
     });
 }
@@ -280,6 +302,7 @@ fn samples_cover_every_command_and_reply() {
         Command::Rollout(_) => 43,
         Command::Debug(_) => 44,
         Command::Settings(_) => 45,
+        Command::Step(_) => 46,
     };
     let reply = |reply: &Reply| match reply {
         Reply::Done => 0,
@@ -305,6 +328,8 @@ fn samples_cover_every_command_and_reply() {
         Reply::Published(_) => 20,
         Reply::Fetched { .. } => 21,
         Reply::StartConfirmed { .. } => 22,
+        Reply::Steps(_) => 23,
+        Reply::Signalled { .. } => 24,
     };
     let complete = |numbers: BTreeSet<usize>| numbers.iter().copied().eq(0..numbers.len());
     let commands = [
@@ -312,14 +337,20 @@ fn samples_cover_every_command_and_reply() {
         cluster::commands(),
         leases::batch().commands,
         operations::batch().commands,
+        steps::batch().commands,
     ]
     .concat();
     let commands: BTreeSet<_> = commands.iter().map(command).collect();
-    assert!(complete(commands.clone()) && commands.len() == 46, "{commands:?}");
-    let replies: BTreeSet<_> = [samples::replies(), leases::replies(), suspects::replies()]
-        .concat()
-        .iter()
-        .map(reply)
-        .collect();
-    assert!(complete(replies.clone()) && replies.len() == 23, "{replies:?}");
+    assert!(complete(commands.clone()) && commands.len() == 47, "{commands:?}");
+    let replies: BTreeSet<_> = [
+        samples::replies(),
+        leases::replies(),
+        suspects::replies(),
+        steps::replies(),
+    ]
+    .concat()
+    .iter()
+    .map(reply)
+    .collect();
+    assert!(complete(replies.clone()) && replies.len() == 25, "{replies:?}");
 }

@@ -13,9 +13,8 @@ use super::connections::Connections;
 use super::handler::{HandlerError, JobContext};
 use super::http::CONNECT_TIMEOUT;
 use super::outcome::{EndpointResponse, outcome_of};
+use crate::RESULT_BYTES_MAX;
 
-/// Maximum size of an HTTP endpoint's response body that is stored as the job's result.
-const RESULT_MAX: usize = 64 << 10;
 /// An HTTP worker resends a request if a reused connection closes within this time, because the endpoint closed it for
 /// being idle. A later close means that the endpoint had started on the job.
 const IDLE_CLOSE_WINDOW: Duration = Duration::from_secs(1);
@@ -82,7 +81,7 @@ pub(super) async fn call(
     if body.is_none() && status.is_success() && !url_is_secret {
         tracing::warn!(
             url = %response.url(),
-            "the response exceeds {RESULT_MAX} bytes and was not stored as the result"
+            "the response exceeds {RESULT_BYTES_MAX} bytes and was not stored as the result"
         );
     }
     let completed = EndpointResponse { status, headers, body };
@@ -119,7 +118,7 @@ async fn send(request: RequestBuilder, connections: &Connections) -> Result<Resp
 async fn read(response: &mut Response) -> Result<Option<Bytes>, reqwest::Error> {
     let mut body = BytesMut::new();
     while let Some(chunk) = response.chunk().await? {
-        if body.len() + chunk.len() > RESULT_MAX {
+        if body.len() + chunk.len() > RESULT_BYTES_MAX {
             return Ok(None);
         }
         body.extend_from_slice(&chunk);

@@ -178,7 +178,7 @@ impl EmbeddedWorker {
         self
     }
 
-    /// Registers `handler` for jobs of `kind`, of any schema version. Its result, of at most 64 KiB, is stored with the
+    /// Registers `handler` for jobs of `kind`, of any schema version. Its result, of at most 256 KiB, is stored with the
     /// job.
     #[must_use]
     pub fn handle<F, R>(mut self, kind: impl Into<Name>, handler: F) -> Self

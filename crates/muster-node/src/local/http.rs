@@ -30,7 +30,7 @@ const REDIRECTS_MAX: usize = 5;
 
 /// A worker that runs jobs without an SDK. It POSTs the payload to a URL and derives the outcome from the response.
 ///
-/// A 2xx status is a success, and the body is stored as the result unless it exceeds 64 KiB. A 429 with a `Retry-After`
+/// A 2xx status is a success, and the body is stored as the result unless it exceeds 256 KiB. A 429 with a `Retry-After`
 /// in the future runs the job again after that delay, without counting the attempt. A 503 with that header is a failure
 /// that is retried after the delay. A redirect, or a 4xx other than 408 and 429, is a permanent failure. Anything else
 /// (5xx, timeouts and connection errors) is a failure that is retried after the job's backoff.

@@ -14,6 +14,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio_util::sync::CancellationToken;
 
 use super::handler::{Handler, HandlerError, JobContext, WorkerDefinition};
+use crate::RESULT_BYTES_MAX;
 use crate::context::Context;
 use crate::error::Error;
 use crate::node::open_local_session;
@@ -28,8 +29,6 @@ const TTL: Duration = Duration::from_secs(10);
 const OPEN_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How long a handler has to return after a cancellation request.
 const CANCEL_GRACE: Duration = Duration::from_secs(10);
-/// Maximum size of a job's result.
-const RESULT_MAX: usize = 64 << 10;
 
 /// Messages to the actor of a worker that runs inside the node.
 #[derive(Debug)]
@@ -450,9 +449,9 @@ fn panicked(panic: &(dyn std::any::Any + Send)) -> AttemptOutcome {
 
 fn bounded(outcome: AttemptOutcome) -> AttemptOutcome {
     match outcome {
-        AttemptOutcome::Succeeded { result } if result.len() > RESULT_MAX => {
+        AttemptOutcome::Succeeded { result } if result.len() > RESULT_BYTES_MAX => {
             let text = format!(
-                "the result is {} bytes long; the limit is {RESULT_MAX} bytes",
+                "the result is {} bytes long; the limit is {RESULT_BYTES_MAX} bytes",
                 result.len()
             );
             HandlerError::fatal("result_too_large", text).into()

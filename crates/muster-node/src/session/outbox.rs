@@ -335,6 +335,7 @@ mod tests {
             clock_offset: 0,
             checkpoint: Bytes::new(),
             steps: Vec::new(),
+            suspensions: 0,
             parents: Vec::new(),
             precaution: None,
         }

@@ -74,6 +74,7 @@ pub(crate) async fn reconcile(context: &Context) {
     }
     for job in leased.values_mut().flatten() {
         job.checkpoint = read(consensus, |core| core.checkpoint_of(job.spec.id)).unwrap_or_default();
+        job.steps = read(consensus, |core| core.steps_of(job.spec.id)).unwrap_or_default();
         if job.spec.member().is_some() {
             job.parents = read(consensus, |core| core.parents_of(&job.spec)).unwrap_or_default();
         }
@@ -114,7 +115,8 @@ fn assignment(row: &JobRow, node: muster_core::NodeId) -> Option<Assignment> {
         spec: Arc::clone(&row.spec),
         clock_offset: row.clock_offset,
         checkpoint: Bytes::new(),
-        steps: row.steps.clone(),
+        steps: Vec::new(),
+        suspensions: row.suspensions,
         parents: Vec::new(),
         precaution: row.precaution(),
     })

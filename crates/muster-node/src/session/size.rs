@@ -1,7 +1,7 @@
 //! Computes the size of jobs in messages to workers. A message above the gRPC limit would terminate the stream and all
 //! of the worker's attempts.
 
-use muster_core::{Assignment, AttemptOutcome, AttemptReport, EventWait, JobError, ParentEnd};
+use muster_core::{Assignment, AttemptOutcome, AttemptReport, EventWait, JobError, ParentEnd, Step};
 
 /// An upper bound on the encoded size of a job's ids, numbers and timestamps in a message to a worker, including the
 /// framing of all its fields.
@@ -9,6 +9,9 @@ const FIXED: usize = 320;
 /// The encoding overhead, in bytes, of one repeated element in a message to a worker, such as a metadata pair or a
 /// limit key.
 const FRAMING: usize = 16;
+/// An upper bound on the encoded size of the ids, numbers and timestamps of a step other than a function's result,
+/// including the framing of all its fields.
+const RECORD_FIXED: usize = 192;
 
 /// Returns an upper bound on the size of a job in a message to its worker.
 pub fn message_bytes(job: &Assignment) -> usize {
@@ -20,15 +23,22 @@ pub fn message_bytes(job: &Assignment) -> usize {
     let keys = spec.options.limits.keys.iter();
     let keys: usize = keys.map(|key| FRAMING + key.key.len()).sum();
     let ordering = spec.ordering.as_ref().map_or(0, |ordering| ordering.key.len());
-    let steps = job
-        .steps
-        .iter()
-        .map(|step| FRAMING + step.name.len() + step.result.len());
+    let steps = job.steps.iter().map(step_bytes);
     let parents: usize = job.parents.iter().map(parent_bytes).sum();
     let data = spec.payload.data.len() + job.checkpoint.len() + spec.bytes_to_fetch() as usize;
     let batch = spec.batch().map_or(0, |_| FRAMING + 36);
     let event = spec.wait().and_then(event_bytes).unwrap_or_default();
     FIXED + batch + event + names + pairs + keys + ordering + data + steps.sum::<usize>() + parents
+}
+
+/// Returns an upper bound on the bytes that a step or signal adds to the message to its job's worker.
+fn step_bytes(step: &Step) -> usize {
+    let fixed = if step.is_function_result() {
+        FRAMING
+    } else {
+        RECORD_FIXED
+    };
+    fixed + step.bytes() + step.description_bytes()
 }
 
 /// Returns an upper bound on the bytes that the event that a job waited for adds to the message to its worker, or

@@ -199,6 +199,7 @@ fn outcome(end: AttemptEnd) -> &'static str {
         AttemptEnd::Cancelled => "cancelled",
         AttemptEnd::GraceOver => "grace_over",
         AttemptEnd::WorkerLeft => "worker_left",
+        AttemptEnd::Suspended => "suspended",
     }
 }
 

@@ -112,7 +112,11 @@ impl Timeline<'_> {
     /// the job became available, if it is known.
     fn wait_until(&mut self, until: Timestamp, available: Option<Timestamp>) {
         if let Some(end) = self.previous {
-            self.extend_to(available.unwrap_or(until).min(until), Activity::Backoff(end));
+            let activity = match end {
+                AttemptEnd::Suspended => Activity::Wait("steps"),
+                _ => Activity::Backoff(end),
+            };
+            self.extend_to(available.unwrap_or(until).min(until), activity);
         } else {
             let (reason, released) = initial_hold(self.row);
             self.extend_to(released.min(until), Activity::Wait(reason));

@@ -6,7 +6,7 @@
 use std::collections::{HashMap, HashSet};
 
 use futures::future::BoxFuture;
-use muster_core::{AttemptOutcome, AttemptReport, Command, Core, JobId, LeaseId, SessionId, Timestamp};
+use muster_core::{AttemptOutcome, AttemptReport, Command, Core, JobId, LeaseId, SessionId, StepCommand, Timestamp};
 use muster_raft::{Interceptor, ProposeError, Raft};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -192,7 +192,7 @@ impl Faults {
         }
         let is_from_worker = matches!(
             command,
-            Command::Notes { .. } | Command::KeepStep(_) | Command::Report { .. }
+            Command::Notes { .. } | Command::KeepStep(_) | Command::Step(_) | Command::Report { .. }
         );
         if !is_from_worker || self.is_inactive() {
             return Ok(());
@@ -229,6 +229,21 @@ impl Faults {
                         .await?;
                 }
             }
+            Command::Step(step) => {
+                let StepCommand::Open(open) = &**step else {
+                    return Ok(());
+                };
+                // A wait must not outlive the discarded steps that it was computed from, so the attempt ends here.
+                let attempt = Attempt::find(raft, open.job, open.lease);
+                if let Some(attempt) = attempt.filter(|attempt| self.discards(FaultType::DuplicateDelivery, attempt)) {
+                    let report = AttemptReport {
+                        job: attempt.job,
+                        lease: attempt.lease,
+                        outcome: AttemptOutcome::Preempted,
+                    };
+                    hand_back(raft, attempt.session, vec![report], deadline).await?;
+                }
+            }
             Command::Report { session, results, .. } => {
                 let discarded = results.iter().filter(|report| self.discards_report(raft, report));
                 let returned = discarded.map(|report| AttemptReport {
@@ -237,17 +252,7 @@ impl Faults {
                 });
                 let results: Vec<_> = returned.collect();
                 if !results.is_empty() {
-                    // The jobs become available again, and the worker's own reports then find their leases lost.
-                    let (session, credit_total) = (*session, 0);
-                    raft.propose_directly(
-                        Command::Report {
-                            session,
-                            results,
-                            credit_total,
-                        },
-                        deadline,
-                    )
-                    .await?;
+                    hand_back(raft, *session, results, deadline).await?;
                 }
             }
             _ => {}
@@ -282,6 +287,22 @@ impl Faults {
         let fault = state.trigger(FaultType::WorkerCrash, attempt, Some(step))?;
         Some(fault.stored.unwrap_or(true))
     }
+}
+
+/// Proposes reports that make jobs available again. The worker's own commands then find their leases lost.
+async fn hand_back(
+    raft: &Raft,
+    session: SessionId,
+    results: Vec<AttemptReport>,
+    deadline: Instant,
+) -> Result<(), ProposeError> {
+    let command = Command::Report {
+        session,
+        results,
+        credit_total: 0,
+    };
+    raft.propose_directly(command, deadline).await?;
+    Ok(())
 }
 
 /// Counts the sessions with a worker name. There can be several, because workers in one process have the same default

@@ -336,7 +336,7 @@ async fn dead_strict_job_blocks_key_until_redriven_or_released() {
     // The redriven job runs first, in the dead job's original position.
     let redrive = v1::RedriveJobRequest {
         id: first.id.clone(),
-        new_id: String::new(),
+        ..Default::default()
     };
     let redriven = cluster
         .jobs(1)

@@ -45,8 +45,7 @@ fn fatal(message: &str) -> Outcome {
     Outcome::Failed(v1::Failed {
         error: Some(error),
         not_retryable: true,
-        retry_after: None,
-        crashed: false,
+        ..Default::default()
     })
 }
 
@@ -288,6 +287,7 @@ async fn jobs_are_cancelled_and_redriven() {
     let redrive = v1::RedriveJobRequest {
         id: dead.id.clone(),
         new_id: new_id.to_owned(),
+        ..Default::default()
     };
     let first = cluster
         .jobs(1)
@@ -434,7 +434,7 @@ async fn invalid_job_does_not_affect_workers_other_jobs() {
         fence: lease.fence,
         outcome: Some(succeeded(&"x".repeat(result))),
     };
-    let reports = vec![report(&bad_lease, (64 << 10) + 1), report(&good_lease, 64 << 10)];
+    let reports = vec![report(&bad_lease, (256 << 10) + 1), report(&good_lease, 256 << 10)];
     let frame = v1::WorkerFrame {
         reports,
         ..Default::default()
@@ -442,10 +442,10 @@ async fn invalid_job_does_not_affect_workers_other_jobs() {
     worker.send(frame).await;
     let states = [worker.ack().await.state(), worker.ack().await.state()];
     assert_eq!(states, [JobState::Dead, JobState::Succeeded]);
-    assert_eq!(cluster.wait(&good).await.result.len(), 64 << 10);
+    assert_eq!(cluster.wait(&good).await.result.len(), 256 << 10);
     for (id, class, expected_text) in [
         (large, "MessageTooLarge", "at most 65536"),
-        (bad, "ReportInvalid", "succeeded.result is 65537 bytes long"),
+        (bad, "ReportInvalid", "succeeded.result is 262145 bytes long"),
     ] {
         let job = cluster.wait(&id).await;
         let error = job.error.clone().expect("a reason");

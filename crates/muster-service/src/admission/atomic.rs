@@ -40,12 +40,17 @@ impl Api {
     ) -> Result<(), Error> {
         self.check_level(jobs.iter().find_map(JobSpec::required_level), deadline)
             .await?;
-        for spec in &mut *jobs {
+        self.plan_uploads(owner, jobs);
+        self.check_memory_budget(owner, jobs)?;
+        self.store_all(jobs, deadline).await
+    }
+
+    /// Assigns a location in the object store to each payload that is too large for the log.
+    pub(crate) fn plan_uploads(&self, owner: &TenantView, jobs: &mut [JobSpec]) {
+        for spec in jobs {
             if spec.payload.data.len() > owner.settings.payload_bytes_max as usize {
                 Payloads::plan(spec, self.raft().status().cluster, owner.id, self.raft().clock());
             }
         }
-        self.check_memory_budget(owner, jobs)?;
-        self.store_all(jobs, deadline).await
     }
 }

@@ -23,6 +23,7 @@ pub(crate) fn ended(row: &JobRow) -> Vec<v1::Attempt> {
             error: None,
             log: row.last_report.and_then(|lease| logged(row, lease)),
             build: row.sole_build.as_deref().unwrap_or_default().to_owned(),
+            suspended: false,
         });
     }
     attempts
@@ -36,7 +37,7 @@ fn attempt(row: &JobRow, (attempt, error): (&Attempt, &JobError), time: TimeOfDa
         AttemptEnd::TimedOut => End::TimedOut,
         AttemptEnd::Crashed => End::Crashed,
         AttemptEnd::HandedBack => End::HandedBack,
-        AttemptEnd::Snoozed => End::Snoozed,
+        AttemptEnd::Snoozed | AttemptEnd::Suspended => End::Snoozed,
         AttemptEnd::Throttled => End::Throttled,
         AttemptEnd::Cancelled => End::Cancelled,
         AttemptEnd::GraceOver => End::GraceOver,
@@ -53,6 +54,7 @@ fn attempt(row: &JobRow, (attempt, error): (&Attempt, &JobError), time: TimeOfDa
         error: (*error != JobError::default()).then(|| convert::detailed_error(error)),
         log: logged(row, attempt.lease),
         build: attempt.build.as_deref().unwrap_or_default().to_owned(),
+        suspended: attempt.end == AttemptEnd::Suspended,
     }
 }
 

@@ -10,7 +10,7 @@ use muster_proto::v1;
 
 use super::groups::group_name;
 use super::time::{TimeOfDay, some_millis};
-use super::{attempts, events, options};
+use super::{attempts, events, options, steps};
 
 /// Converts a job state to its protobuf enum value, which equals the state machine's number for it.
 pub(crate) fn state(state: JobState) -> i32 {
@@ -88,7 +88,11 @@ pub(crate) fn job(row: &JobRow) -> v1::Job {
         result: row.result.clone(),
         attempt_history: attempts::ended(row),
         attempts_left_out: row.past.left_out,
-        steps: steps(&row.steps),
+        steps: match row.state {
+            JobState::Succeeded => Vec::new(),
+            _ => steps::function_results(&row.steps),
+        },
+        timeline: steps::timeline(row, true),
         on_cancel_job: on_cancel(&row.spec).map(|next| options::spec(next, true)),
         event: events::received(&row.spec, true).map(Box::new),
         ..job_with_details(row)
@@ -99,6 +103,7 @@ pub(crate) fn job(row: &JobRow) -> v1::Job {
 pub(crate) fn job_withheld(row: &JobRow) -> v1::Job {
     v1::Job {
         data_withheld: true,
+        timeline: steps::timeline(row, false),
         attempt_history: attempts::ended(row),
         attempts_left_out: row.past.left_out,
         ..job_with_details(row)
@@ -202,6 +207,10 @@ pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
         parent: id(spec.parent()),
         checkpoint: bytes::Bytes::new(),
         enqueued_by: spec.options.enqueued_by.as_deref().unwrap_or_default().to_owned(),
+        timeline: Vec::new(),
+        suspended: row.awaited_steps > 0,
+        suspensions: row.suspensions,
+        parent_step: spec.parent_step().map(ToString::to_string).unwrap_or_default(),
     }
 }
 
@@ -224,7 +233,7 @@ pub(crate) fn detailed_error(error: &JobError) -> v1::JobError {
 }
 
 /// Converts the error of a job or attempt to protobuf, without its stack trace.
-fn job_error(error: &JobError) -> v1::JobError {
+pub(super) fn job_error(error: &JobError) -> v1::JobError {
     v1::JobError {
         class: error.class.to_string(),
         message: error.message.to_string(),
@@ -278,15 +287,6 @@ pub(crate) fn enqueued(enqueued: &muster_core::Enqueued) -> v1::Enqueued {
         state: state(enqueued.state),
         existed: enqueued.existed,
     }
-}
-
-/// Converts the saved results of a job's completed steps to protobuf.
-pub(super) fn steps(steps: &[muster_core::Step]) -> Vec<v1::Step> {
-    let step = |step: &muster_core::Step| v1::Step {
-        name: step.name.to_string(),
-        result: step.result.clone(),
-    };
-    steps.iter().map(step).collect()
 }
 
 /// Converts the outcome of a parent job for the worker that runs its child.

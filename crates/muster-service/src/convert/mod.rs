@@ -10,6 +10,7 @@ mod limits;
 pub(crate) mod options;
 pub(crate) mod routing;
 pub(crate) mod stats;
+pub(crate) mod steps;
 mod tenants;
 mod time;
 mod workers;

@@ -5,9 +5,9 @@ use muster_core::{
 };
 use muster_proto::v1;
 
-use super::jobs::{id, ordering_key, pairs, parent, payload, sequence, state, steps};
+use super::jobs::{id, ordering_key, pairs, parent, payload, sequence, state};
 use super::time::{TimeOfDay, millis, some_millis};
-use super::{attempts, events, routing};
+use super::{attempts, events, routing, steps};
 
 /// Converts the numbers of worker sessions that meet each of a job's requirements to protobuf.
 pub(crate) fn worker_match(workers: &WorkerMatch) -> v1::WorkerMatch {
@@ -115,6 +115,7 @@ pub(crate) fn session_id(id: u128) -> String {
 pub(crate) fn leased(assignment: &muster_core::Assignment, now: Timestamp) -> v1::LeasedJob {
     let spec = &assignment.spec;
     let time = TimeOfDay(assignment.clock_offset);
+    let others = assignment.steps.iter().filter(|step| !step.is_function_result());
     v1::LeasedJob {
         id: spec.id.to_string(),
         tenant: spec.tenant.to_string(),
@@ -135,7 +136,10 @@ pub(crate) fn leased(assignment: &muster_core::Assignment, now: Timestamp) -> v1
         slots: spec.options.slots,
         checkpoint: assignment.checkpoint.clone(),
         checkpoint_json: None,
-        steps: steps(&assignment.steps),
+        steps: steps::function_results(&assignment.steps),
+        timeline: others
+            .map(|step| steps::record(step, assignment.suspensions, time))
+            .collect(),
         heartbeat_timeout: some_millis(spec.heartbeat_timeout()),
         parents: assignment.parents.iter().map(parent).collect(),
         batch: id(spec.batch().map(|place| place.batch)),
@@ -224,6 +228,7 @@ mod tests {
                 clock_offset: 0,
                 checkpoint: vec![7; 64 << 10].into(),
                 steps: Vec::new(),
+                suspensions: 0,
                 parents: Vec::new(),
                 spec: std::sync::Arc::new(validate::job_spec(job, &mut context).expect("valid")),
                 precaution: None,

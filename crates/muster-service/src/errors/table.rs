@@ -177,6 +177,18 @@ errors! {
              on its own, without the results of its parents"
         ) facts(job = job, workflow = workflow);
     }
+    JobOfParent "JOB_OF_PARENT" FailedPrecondition {
+        JobOfParent { job: JobId, parent: JobId } =>
+            ("job {job} is a child of job {parent}; redrive its parent, which starts the child again")
+            facts(job = job, parent = parent);
+        ParentCannotAdopt { job: JobId, parent: JobId, state: JobState } => (
+            "job {job} is a child of job {parent}, which is {} and would not receive its result; a child can be redriven only \
+             while its parent is dead, cancelled or expired", state_name(*state)
+        ) facts(job = job, parent = parent);
+    }
+    JobFinished "JOB_FINISHED" FailedPrecondition {
+        @[Refused(Refusal::JobFinished { job, state })] facts(job = job, state = state_name(*state));
+    }
     JobSuperseded "JOB_SUPERSEDED" FailedPrecondition {
         SupersededByRun { job: JobId, by: JobId } =>
             ("job {by} is a later run of job {job} and also matches the filter")
@@ -213,6 +225,15 @@ errors! {
     }
     StepKept "STEP_KEPT" AlreadyExists {
         @[Refused(Refusal::StepKept { .. })];
+    }
+    StepMismatch "STEP_MISMATCH" FailedPrecondition {
+        @[Refused(Refusal::StepMismatch { name, stored, requested })] facts(step = name, stored = stored, requested = requested);
+    }
+    Deadlock "DEADLOCK" FailedPrecondition {
+        @[Refused(Refusal::Deadlock { ancestor, key, .. })] facts(ancestor = ancestor, key = key);
+    }
+    SignalConflict "SIGNAL_CONFLICT" AlreadyExists {
+        @[Refused(Refusal::SignalConflict(id))] facts(signal = id);
     }
     SessionClosed "SESSION_CLOSED" FailedPrecondition {
         @[Refused(Refusal::SessionClosed)];

@@ -249,7 +249,7 @@ fn cached_name(path: &str, value: &str, last: &mut Name) -> Result<Name, Violati
     Ok(last.clone())
 }
 
-fn payload(
+pub(super) fn payload(
     payload: Option<v1::Payload>,
     large: LargePayloadPolicy,
     context: &mut Context,

@@ -11,6 +11,7 @@ pub(crate) mod large_payload;
 mod limit;
 mod log;
 pub(crate) mod retention;
+mod step;
 mod tenant;
 mod unique;
 mod value;
@@ -24,5 +25,6 @@ pub(crate) use field::{
 };
 pub(crate) use job::{Context, job_spec, ordering_key, priority, states, template};
 pub(crate) use limit::{level, limit, limit_key, limiter_name, rate_limit, selector};
+pub(crate) use step::{StepChildren, function_step, new_steps, signal};
 pub(crate) use tenant::{create_tenant, update_tenant};
-pub(crate) use worker::{abandoned, fetch, frame, hello, note, unary_report};
+pub(crate) use worker::{abandoned, fetch, frame, hello, invalid_report, note, unary_report};

@@ -9,9 +9,9 @@ use muster_node::{SessionHello, SessionInput};
 use muster_proto::v1;
 use muster_raft::AbandonedAttempt;
 
-use super::field;
 use super::limit::limit_key;
 use super::log::new_lines;
+use super::{field, step};
 use crate::bounds::{
     CHECKPOINT_BYTES_MAX, CREDITS_MAX, ERROR_CLASS_BYTES_MAX, ERROR_DETAILS_BYTES_MAX, ERROR_MESSAGE_BYTES_MAX,
     FETCH_SLOTS_MAX, MESSAGE_BYTES_MAX, PROGRESS_MESSAGE_BYTES_MAX, PROGRESS_UNIT_BYTES_MAX, RESULT_BYTES_MAX,
@@ -177,7 +177,7 @@ pub(crate) fn frame(frame: v1::WorkerFrame) -> SessionInput {
             Err(violation) => reports.push(AttemptReport {
                 job: field::job_id("job_id", &job).unwrap_or(JobId(0)),
                 lease: LeaseId::from_fence(lease),
-                outcome: invalid(&violation, true),
+                outcome: invalid_report(&violation, true),
             }),
         }
     }
@@ -217,7 +217,7 @@ fn report(report: v1::AttemptReport) -> AttemptReport {
         // If the id is missing or invalid, the session finds the job by its lease.
         job: field::job_id("job_id", &report.job_id).unwrap_or(JobId(0)),
         lease: LeaseId::from_fence(report.fence),
-        outcome: outcome(report.outcome).unwrap_or_else(|violation| invalid(&violation, retryable)),
+        outcome: outcome(report.outcome).unwrap_or_else(|violation| invalid_report(&violation, retryable)),
     }
 }
 
@@ -237,7 +237,8 @@ pub(crate) fn unary_report(report: Option<v1::AttemptReport>) -> Result<AttemptR
     })
 }
 
-fn invalid(violation: &Violation, retryable: bool) -> AttemptOutcome {
+/// Returns the failure that replaces an invalid report.
+pub(crate) fn invalid_report(violation: &Violation, retryable: bool) -> AttemptOutcome {
     AttemptOutcome::Failed {
         error: JobError {
             class: "ReportInvalid".into(),
@@ -288,7 +289,12 @@ fn outcome(outcome: Option<v1::attempt_report::Outcome>) -> Result<AttemptOutcom
         Some(Outcome::Failed(failed)) if failed.crashed => AttemptOutcome::Crashed {
             error: job_error(failed.error),
         },
+        Some(Outcome::Failed(failed)) if !failed.failed_steps.is_empty() => AttemptOutcome::StepsFailed {
+            error: job_error(failed.error),
+            steps: step::failed_steps(failed.failed_steps),
+        },
         Some(Outcome::Failed(failed)) => failed_outcome(failed),
+        Some(Outcome::Suspended(suspended)) => step::suspension(suspended)?,
         Some(Outcome::Preempted(_)) => AttemptOutcome::Preempted,
         Some(Outcome::Snoozed(snoozed)) => AttemptOutcome::Snoozed {
             delay: field::span("snoozed.delay", snoozed.delay.as_ref(), 0, SPAN_MAX, 0)?,
@@ -329,7 +335,7 @@ fn failed_outcome(failed: v1::Failed) -> AttemptOutcome {
     }
 }
 
-fn job_error(error: Option<v1::JobError>) -> JobError {
+pub(super) fn job_error(error: Option<v1::JobError>) -> JobError {
     let error = error.unwrap_or_default();
     JobError {
         class: Name::from(field::truncate_utf8(&error.class, ERROR_CLASS_BYTES_MAX)),

@@ -170,9 +170,9 @@ fn invalid_report_fails_its_attempt() {
             ..v1::Succeeded::default()
         }))
     };
-    check(succeeded(64 << 10), None);
-    let too_long = "succeeded.result is 65537 bytes long; expected at most 65536 bytes";
-    check(succeeded((64 << 10) + 1), Some((too_long, false)));
+    check(succeeded(256 << 10), None);
+    let too_long = "succeeded.result is 262145 bytes long; expected at most 262144 bytes";
+    check(succeeded((256 << 10) + 1), Some((too_long, false)));
     check(None, Some(("outcome is empty", true)));
     let snoozed = |delay| Some(Outcome::Snoozed(v1::Snoozed { delay, error: None }));
     check(snoozed(seconds(60)), None);
@@ -236,6 +236,7 @@ fn failure_keeps_its_error_despite_invalid_retry_after() {
         not_retryable: true,
         retry_after: seconds(-1),
         crashed: false,
+        failed_steps: Vec::new(),
     };
     let outcome = reported(Some(v1::attempt_report::Outcome::Failed(failed)));
     let AttemptOutcome::Failed {

@@ -155,7 +155,7 @@ fn row() -> impl Strategy<Value = Row> {
             JobState::Expired,
         ];
         let state = *state.get(&states);
-        let mut row = [samples::rows(), samples::operations::rows()]
+        let mut row = [samples::rows(), samples::operations::rows(), samples::steps::rows()]
             .concat()
             .swap_remove(at)
             .1;
@@ -210,6 +210,8 @@ fn row() -> impl Strategy<Value = Row> {
             Row::Settings(row) => (row.prices.slot_hour, row.prices.currency) = (a, name),
             Row::Pause(row) => (row.tenant, row.at, row.name) = (TenantId(a), b, name),
             Row::HistoryQuota(row) => (row.tenant, row.added) = (TenantId(a), b),
+            Row::Step(row) => (row.job, row.step.until, row.step.name) = (JobId(c), a, name),
+            Row::Orphan(row) => row.job = JobId(c),
             Row::Chart(row) => (row.until, row.all.waited, row.left_out) = (a, b, flag),
             Row::Batch(row) => (row.id, row.created_at, row.name) = (JobId(c), a, name),
             Row::KeptEvent(row) => (row.until, row.key) = (a, name),

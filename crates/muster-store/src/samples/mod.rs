@@ -8,6 +8,7 @@ pub(crate) mod leases;
 pub(crate) mod operations;
 mod rows;
 pub(crate) mod schedules;
+pub(crate) mod steps;
 pub(crate) mod suspects;
 pub(crate) mod workflows;
 
@@ -200,6 +201,8 @@ pub(crate) fn job(number: u64, index: u64) -> JobRow {
         sole_build: None,
         canary: 0,
         suspect: None,
+        suspensions: 0,
+        awaited_steps: 0,
     }
 }
 
@@ -226,6 +229,7 @@ fn step() -> Step {
     Step {
         name: "charge".into(),
         result: Bytes::from_static(b"17"),
+        ..Step::default()
     }
 }
 

@@ -33,7 +33,12 @@ struct JsonBytesField {
     json: &'static str,
 }
 
-const INLINE_FIELDS: [JsonBytesField; 6] = [
+const INLINE_FIELDS: [JsonBytesField; 7] = [
+    JsonBytesField {
+        message: "muster.v1.StepRecord",
+        bytes: "result",
+        json: "result_json",
+    },
     JsonBytesField {
         message: "muster.v1.ParentResult",
         bytes: "result",

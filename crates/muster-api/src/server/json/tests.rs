@@ -117,6 +117,7 @@ service! {{
     list_cancel_graces ListCancelGracesRequest ListCancelGracesResponse;
     cancel_job CancelJobRequest CancelJobResponse;
     redrive_job RedriveJobRequest RedriveJobResponse;
+    signal_job SignalJobRequest SignalJobResponse;
     run_jobs_now RunJobsNowRequest RunJobsNowResponse;
     delete_jobs DeleteJobsRequest DeleteJobsResponse;
     wait_job WaitJobRequest WaitJobResponse;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use muster_core::{
     BLOB_WAIT_MAX, Blob, Command, Core, DeadCommand, Encoding, Feature, JobId, JobRow, JobSpec, LogIndex, Name,
-    NewPayload, Payload, RedriveId, RedriveRow, RedriveStep, Refusal, Reply, Seen, Skipped,
+    NewPayload, Payload, RedriveId, RedriveRow, RedriveStep, Refusal, Reply, Seen, Skipped, Step,
 };
 use muster_raft::{ProposeError, blocking};
 use tokio::time::{Instant, Sleep};
@@ -35,6 +35,8 @@ const JOBS_MAX: u32 = 500;
 const BYTES_MAX: usize = 4 << 20;
 /// The maximum number of large payloads that one part of a bulk redrive copies in the object store.
 const COPIES_MAX: usize = 16;
+/// The maximum number of child jobs that one part of a bulk redrive looks up for their redriven parents.
+const CHILDREN_MAX: usize = 2_000;
 /// The maximum number of jobs with the same ordering key in one part of a bulk redrive. Each is proposed only after the
 /// previous one was accepted.
 const ROUNDS_MAX: usize = 16;
@@ -209,12 +211,7 @@ impl Api {
                 job.redriven(id, generator.seed(), searched, level)
             };
             let mut spec = with_payload(&job, spec, row.what.payload.as_ref(), bytes_max);
-            // Copying a large payload takes time regardless of its size, so each copy has a minimum cost.
-            let copied = |spec: &JobSpec| {
-                spec.blob()
-                    .map_or(0, |blob| (blob.bytes as usize).max(BYTES_MAX / COPIES_MAX))
-            };
-            bytes += spec.as_ref().map_or(0, |spec| copied(spec) + spec.payload.data.len());
+            bytes += spec.as_ref().map_or(0, cost);
             let round = job.spec.ordering.as_ref().map_or(0, |ordering| {
                 let earlier = rounds
                     .entry((job.spec.queue.clone(), ordering.key.clone()))
@@ -225,10 +222,11 @@ impl Api {
                 let next = Some(last.position);
                 return Ok((visits, next));
             }
-            if let Ok(new) = &mut spec
-                && !self.copy_once(new, copies, deadline).await?
-            {
-                spec = Err(Error::PayloadLost(job.spec.id));
+            if let Ok(new) = &mut spec {
+                self.settle_children(job.tenant, new, deadline).await?;
+                if !self.copy_once(new, copies, deadline).await? {
+                    spec = Err(Error::PayloadLost(job.spec.id));
+                }
             }
             visits.push(Visit {
                 position,
@@ -369,6 +367,17 @@ impl PartResult {
     }
 }
 
+/// Returns the share of [`BYTES_MAX`] that a new job uses in one part of a bulk redrive.
+fn cost(spec: &JobSpec) -> usize {
+    // Copying a large payload takes time regardless of its size, so each copy has a minimum cost.
+    let copied = spec
+        .blob()
+        .map_or(0, |blob| (blob.bytes as usize).max(BYTES_MAX / COPIES_MAX));
+    let steps = spec.extras.iter().flat_map(|extras| &extras.steps);
+    let lookups = spec.unsettled_children().len() * (BYTES_MAX / CHILDREN_MAX);
+    spec.payload.data.len() + copied + steps.map(Step::bytes).sum::<usize>() + lookups
+}
+
 fn shortened(text: &str) -> Name {
     text[..text.floor_char_boundary(REASON_MAX)].into()
 }
@@ -379,6 +388,11 @@ fn with_payload(job: &JobRow, mut spec: JobSpec, new: Option<&NewPayload>, bytes
     if let Some(workflow) = job.retried_with(spec.id) {
         let job = job.spec.id;
         return Err(Error::JobOfWorkflow { job, workflow });
+    }
+    // A replay has no parent.
+    if let Some(parent) = spec.owning_parent() {
+        let job = job.spec.id;
+        return Err(Error::JobOfParent { job, parent });
     }
     spec.payload = match new {
         None => return Ok(spec),

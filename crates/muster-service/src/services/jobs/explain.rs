@@ -65,7 +65,7 @@ impl Api {
             reasons: explained
                 .reasons
                 .iter()
-                .map(|why| self.wait_reason(tenant, why))
+                .map(|why| self.wait_reason(tenant, why, explained.job.suspensions))
                 .collect(),
             holder: explained.holder.as_ref().map(session),
             position: explained.position.map(|position| v1::LanePosition {
@@ -90,7 +90,7 @@ impl Api {
         }
     }
 
-    fn wait_reason(&self, tenant: TenantId, why: &WaitReason) -> v1::WaitReason {
+    fn wait_reason(&self, tenant: TenantId, why: &WaitReason, suspensions: u32) -> v1::WaitReason {
         let reason = match why {
             WaitReason::NotDue { at, backoff } => Why::NotDue(v1::NotDue {
                 at: self.time_of_day().of(*at),
@@ -115,6 +115,19 @@ impl Api {
                 wait: Some(convert::events::wait(wait)),
                 until: self.time_of_day().of(*until),
             }),
+            WaitReason::Steps {
+                remaining,
+                pending,
+                first,
+            } => {
+                let time = self.time_of_day();
+                let first = first.iter().map(|step| convert::steps::record(step, suspensions, time));
+                Why::Steps(v1::StepsWait {
+                    remaining: *remaining,
+                    pending: *pending,
+                    first: first.collect(),
+                })
+            }
             WaitReason::Parents { count, first } => Why::Parents(v1::ParentsWait {
                 count: *count,
                 first: first

@@ -1,4 +1,4 @@
-//! `JobService`: enqueues, reads, cancels and redrives jobs.
+//! `JobService`: enqueues, reads, signals, cancels and redrives jobs.
 
 pub(crate) mod cancel;
 pub(crate) mod enqueue;
@@ -6,11 +6,13 @@ pub(crate) mod enqueue_stream;
 pub(crate) mod explain;
 pub(crate) mod get;
 pub(crate) mod legacy_redrives;
+pub(crate) mod lineage;
 pub(crate) mod list;
 pub(crate) mod operate;
 pub(crate) mod priority;
 pub(crate) mod redrive;
 pub(crate) mod selection;
+pub(crate) mod signal;
 pub(crate) mod view;
 pub(crate) mod wait;
 pub(crate) mod watch_many;

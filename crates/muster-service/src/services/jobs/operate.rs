@@ -3,7 +3,8 @@
 use std::collections::HashSet;
 
 use muster_core::{
-    Command, HistoryCommand, JobId, JobRow, JobState, OperateCommand, Refusal, Reply, Right, SessionId, TenantId,
+    Command, HistoryCommand, JobId, JobRow, JobState, OperateCommand, Refusal, Reply, Right, SessionId, Step,
+    StepSource, StepState, TenantId,
 };
 use muster_proto::v1;
 use muster_store::StateStore;
@@ -41,7 +42,12 @@ impl Api {
             Command::from(OperateCommand::RunNow { tenant, jobs })
         };
         let jobs = match chosen {
-            JobSelection::Ids(jobs) => jobs,
+            JobSelection::Ids(mut jobs) => {
+                // A duplicate would complete a second timer of a suspended job.
+                let mut named = HashSet::new();
+                jobs.retain(|job| named.insert(*job));
+                jobs
+            }
             JobSelection::Filter(mut filter, page) => {
                 if filter.states.is_empty() {
                     filter.states = vec![JobState::Scheduled, JobState::Retrying];
@@ -60,7 +66,7 @@ impl Api {
         let prior = if request.dry_run {
             self.raft().read(|core| {
                 let mine = |job: &JobId| core.job(*job).filter(|row| row.tenant == tenant);
-                jobs.iter().map(|job| mine(job).map(|row| row.state)).collect()
+                jobs.iter().map(|job| mine(job).map(|row| prior_state(&row))).collect()
             })
         } else {
             let command = command(jobs.clone());
@@ -214,6 +220,21 @@ impl Api {
 
 fn waits_for_time(state: JobState) -> bool {
     matches!(state, JobState::Scheduled | JobState::Retrying)
+}
+
+/// Returns the state that the command would report for a live job. A job that is suspended on a timer counts as
+/// scheduled.
+fn prior_state(row: &JobRow) -> JobState {
+    let is_awaited_timer = |step: &Step| {
+        matches!(step.source, StepSource::Timer { .. })
+            && step.state == StepState::Pending
+            && step.awaited_by == row.suspensions
+    };
+    if row.awaited_steps > 0 && row.steps.iter().any(is_awaited_timer) {
+        JobState::Scheduled
+    } else {
+        row.state
+    }
 }
 
 /// Extracts from the reply the state that each job had when the command was applied.

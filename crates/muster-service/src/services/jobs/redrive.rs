@@ -1,5 +1,6 @@
 //! Redrives a job that finished unsuccessfully.
 
+use muster_core::ranges::STEP_NAME_MAX;
 use muster_core::{Command, Core, Enqueued, JobId, LogIndex, Refusal, Reply};
 use muster_proto::v1;
 
@@ -7,7 +8,7 @@ use crate::admission::pending::count_accepted;
 use crate::admission::search::unless_stale;
 use crate::api::{Api, unexpected};
 use crate::caller::Caller;
-use crate::errors::Error;
+use crate::errors::{Error, Violation};
 use crate::{convert, validate};
 
 impl Api {
@@ -18,9 +19,12 @@ impl Api {
     ) -> Result<v1::RedriveJobResponse, Error> {
         let from = validate::job_id("id", &request.id)?;
         let new_id = validate::optional_id("new_id", &request.new_id)?;
+        validate::within_bytes("from_step", request.from_step.len(), STEP_NAME_MAX)?;
         self.linearize(caller.deadline).await?;
-        let caller = &caller;
-        let attempt = |(), applied| async move { unless_stale(self.redrive_once(caller, from, new_id, applied).await) };
+        let (caller, from_step) = (&caller, request.from_step.as_str());
+        let attempt = |(), applied| async move {
+            unless_stale(self.redrive_once(caller, from, new_id, from_step, applied).await)
+        };
         let job = self.search_and_propose(caller.deadline, (), attempt).await?;
         Ok(v1::RedriveJobResponse {
             job: Some(convert::enqueued(&job)),
@@ -32,6 +36,7 @@ impl Api {
         caller: &Caller,
         from: JobId,
         new_id: Option<JobId>,
+        from_step: &str,
         applied: LogIndex,
     ) -> Result<Enqueued, Error> {
         // The seed comes from the request id, so a retry of the call can recognise the job that its first attempt
@@ -62,7 +67,12 @@ impl Api {
                 existed: first.seed != seed,
             });
         }
+        self.check_parent_can_adopt(&dead, deadline).await?;
         let mut spec = Box::new(dead.redriven(id, seed, applied, self.raft().read(Core::level)));
+        if !from_step.is_empty() {
+            spec.restart_from_step(from_step).map_err(Violation::from)?;
+        }
+        self.settle_children(tenant, &mut spec, deadline).await?;
         if !self.copy_payload(&mut spec, deadline).await? {
             return Err(Error::PayloadLost(from));
         }

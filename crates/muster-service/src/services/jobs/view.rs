@@ -49,6 +49,7 @@ impl Api {
             error: None,
             log: logged(row, lease.id),
             build,
+            suspended: false,
         });
     }
 }

@@ -72,7 +72,7 @@ impl Api {
         let first = v1::WatchJobResponse {
             job: Some(self.job_view(&job, &caller.access)),
         };
-        let last_sent = (job.state, job.attempts);
+        let last_sent = version(&job);
         let access = caller.access.clone();
         let changes = futures::stream::unfold((self.clone(), next, last_sent), move |(api, step, last_sent)| {
             // Hold the permit until the stream is dropped.
@@ -96,12 +96,12 @@ impl Api {
         access: &Access,
         tenant: TenantId,
         id: JobId,
-        last_sent: (JobState, u32),
-    ) -> (Result<v1::WatchJobResponse, StreamError>, WatchState, (JobState, u32)) {
+        last_sent: Version,
+    ) -> (Result<v1::WatchJobResponse, StreamError>, WatchState, Version) {
         loop {
             let job = match watch.next().await {
                 Some(JobChange::Ended(row)) => Ok(row),
-                Some(JobChange::State { state, attempts }) if (state, attempts) == last_sent => continue,
+                Some(JobChange::State { state, attempts }) if Some((state, attempts)) == last_sent => continue,
                 Some(JobChange::State { .. } | JobChange::Progress | JobChange::StateReplaced) => {
                     self.find(tenant, id, Instant::now() + self.call_timeout()).await
                 }
@@ -117,12 +117,20 @@ impl Api {
                     let response = v1::WatchJobResponse {
                         job: Some(self.job_view(&job, access)),
                     };
-                    (Ok(response), next, (job.state, job.attempts))
+                    (Ok(response), next, version(&job))
                 }
                 Err(error) => (Err(error.into()), WatchState::Over, last_sent),
             };
         }
     }
+}
+
+/// The state and attempt count that identify a job's latest update, if they do.
+type Version = Option<(JobState, u32)>;
+
+/// Each suspension resets the attempt count, so a job that has been suspended can return to the same values.
+fn version(job: &muster_core::JobRow) -> Version {
+    (job.suspensions == 0).then_some((job.state, job.attempts))
 }
 
 enum WatchState {

@@ -112,7 +112,8 @@ impl Api {
     }
 }
 
-fn child(job: v1::JobSpec, tenant: &str, context: &mut Context) -> Result<JobSpec, Violation> {
+/// Validates a child job of a parent that belongs to `tenant`.
+pub(super) fn child(job: v1::JobSpec, tenant: &str, context: &mut Context) -> Result<JobSpec, Violation> {
     let names = [
         ("id", !job.id.is_empty()),
         ("idempotency_key", !job.idempotency_key.is_empty()),

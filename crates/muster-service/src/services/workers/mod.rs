@@ -11,6 +11,8 @@ pub(crate) mod suspects;
 use muster_core::{AttemptOutcome, AttemptReport, Core, Feature, JobError};
 
 use crate::api::Api;
+use crate::errors::{Reason, Violation};
+use crate::validate;
 
 /// Returns whether an attempt was unsuccessful. Successful attempts skip the check of the feature level, which takes
 /// the state lock.
@@ -29,6 +31,25 @@ fn crash_as_failure(error: JobError, crashes_left: Option<u32>) -> AttemptOutcom
     }
 }
 
+/// Replaces the outcomes of durable functions with failures, for a feature level that does not have them.
+fn without_steps(outcome: &mut AttemptOutcome) {
+    match outcome {
+        AttemptOutcome::Suspended { .. } => {
+            let allowed = "no value until `muster cluster upgrade` has been run";
+            let violation = Violation::new(Reason::OutOfRange, "suspended", "given", allowed);
+            *outcome = validate::invalid_report(&violation, true);
+        }
+        AttemptOutcome::StepsFailed { error, .. } => {
+            *outcome = AttemptOutcome::Failed {
+                error: std::mem::take(error),
+                retryable: false,
+                retry_after: 0,
+            };
+        }
+        _ => {}
+    }
+}
+
 impl Api {
     /// Downgrades attempt reports to the cluster's feature level, so that nodes of an older release can read them. They
     /// are not rejected, because that would lose the outcome.
@@ -41,6 +62,9 @@ impl Api {
                 let job = self.raft().read(|core| core.job(report.job));
                 let crashes_left = job.map(|job| job.spec.options.max_crashes.saturating_sub(job.crashes));
                 report.outcome = crash_as_failure(std::mem::take(error), crashes_left);
+            }
+            if !Feature::DurableFunctions.is_active_at(level) {
+                without_steps(&mut report.outcome);
             }
             if !Feature::ErrorDetails.is_active_at(level) {
                 report.outcome.remove_details();

@@ -83,6 +83,9 @@ impl Api {
             retries: row.retries,
             ..build_retry(&members, &again, applied, level)
         };
+        for spec in &mut retry.jobs {
+            self.settle_children(owner.id, spec, caller.deadline).await?;
+        }
         self.check_memory_budget(&owner, &retry.jobs)?;
         for spec in &mut retry.jobs {
             if let Some(before) = spec.blob().map(|blob| blob.job)
@@ -198,7 +201,12 @@ fn build_retry(members: &[Arc<JobRow>], again: &[bool], applied: LogIndex, level
     for (job, _) in members.iter().zip(again).filter(|(_, again)| **again) {
         let Some(member) = job.spec.member() else { continue };
         let mut spec = job.redriven(job.spec.id.retried(), generator.seed(), applied, level);
-        spec.extras.get_or_insert_default().member = Some(Box::new(member.clone()));
+        let extras = spec.extras.get_or_insert_default();
+        extras.member = Some(Box::new(member.clone()));
+        if job.state == JobState::Succeeded {
+            // A succeeded job has not kept the results of its handler's steps, so it runs all of them again.
+            extras.steps.clear();
+        }
         for parent in &member.parents {
             needed[parent.position as usize] = true;
         }

@@ -1,0 +1,85 @@
+//! Converts the steps and signals of a job to protobuf.
+
+use muster_core::{JobRow, JobState, Step, StepSource, StepState};
+use muster_proto::v1;
+
+use super::jobs::{job_error, payload, state};
+use super::time::TimeOfDay;
+
+/// Converts the results of the function steps that succeeded. Other steps are omitted, because a worker of release 0.3
+/// would read them as completed.
+pub(super) fn function_results(steps: &[Step]) -> Vec<v1::Step> {
+    let convert = |step: &Step| v1::Step {
+        name: step.name.to_string(),
+        result: step.result.clone(),
+    };
+    let results = steps.iter().filter(|step| step.is_function_result());
+    results.map(convert).collect()
+}
+
+/// Converts all steps and signals of a job. Results and payloads are included if `with_data` is set and the job still
+/// stores them.
+pub(super) fn timeline(row: &JobRow, with_data: bool) -> Vec<v1::StepRecord> {
+    let convert = if with_data && row.state != JobState::Succeeded {
+        record
+    } else {
+        record_without_data
+    };
+    let (steps, time) = (row.steps.iter(), TimeOfDay(row.clock_offset));
+    steps.map(|step| convert(step, row.suspensions, time)).collect()
+}
+
+/// Converts a step of a job that has been suspended `suspensions` times, with the result of its child job or the
+/// payload of its event or signal.
+pub(crate) fn record(step: &Step, suspensions: u32, time: TimeOfDay) -> v1::StepRecord {
+    let mut record = record_without_data(step, suspensions, time);
+    record.payload = step.payload().as_ref().map(payload);
+    if step.child().is_some() {
+        record.result = step.result.clone();
+    }
+    record
+}
+
+fn record_without_data(step: &Step, suspensions: u32, time: TimeOfDay) -> v1::StepRecord {
+    let mut record = v1::StepRecord {
+        name: step.name.to_string(),
+        signal_number: step.signal_number(),
+        state: match step.state {
+            StepState::Pending => v1::StepState::Pending,
+            StepState::Succeeded => v1::StepState::Succeeded,
+            StepState::Failed => v1::StepState::Failed,
+            StepState::TimedOut => v1::StepState::TimedOut,
+        }
+        .into(),
+        position: step.position,
+        opened_at: time.of(step.opened_at),
+        completed_at: time.of(step.completed_at),
+        until: time.of(step.due_at(time.0)),
+        awaited: step.awaited_by != 0 && step.awaited_by == suspensions,
+        error: step.error.as_deref().map(job_error),
+        message_id: (step.envelope.as_ref()).map_or_else(String::new, |envelope| envelope.id.to_string()),
+        ..v1::StepRecord::default()
+    };
+    let step_type = match &step.source {
+        StepSource::Function => v1::StepType::Function,
+        StepSource::Timer { .. } => v1::StepType::Timer,
+        StepSource::Signal { .. } => v1::StepType::Signal,
+        StepSource::Event { name, key } => {
+            (record.event, record.event_key) = (name.to_string(), key.to_string());
+            v1::StepType::Event
+        }
+        StepSource::Child {
+            job,
+            kind,
+            detached,
+            state: child_state,
+        } => {
+            (record.child_id, record.child_kind) = (job.to_string(), kind.to_string());
+            record.child_state = child_state.map_or(v1::JobState::Unspecified.into(), state);
+            record.detached = *detached;
+            v1::StepType::Child
+        }
+    };
+    record.r#type = step_type.into();
+    record
+}

@@ -1,0 +1,110 @@
+//! Follows a job to its most recent redrive, and keeps redriven parents and children connected.
+
+use std::sync::Arc;
+
+use muster_core::{JobId, JobRow, JobSpec, JobState, TenantId};
+use tokio::time::Instant;
+
+use crate::api::Api;
+use crate::errors::Error;
+
+/// The maximum number of consecutive redrives that a lookup follows.
+const RUNS_MAX: usize = 1_000;
+
+/// A job, or the most recent job that has taken its place.
+pub(crate) struct LatestRun {
+    pub(crate) id: JobId,
+    pub(crate) state: JobState,
+    /// The job's row, unless it has been removed from the history.
+    pub(crate) row: Option<Arc<JobRow>>,
+}
+
+impl Api {
+    /// Looks up a job of the tenant, following its redrives and the merge of its enqueue into another job. Returns
+    /// `None` if the job is unknown.
+    pub(crate) async fn latest_run(
+        &self,
+        tenant: TenantId,
+        mut id: JobId,
+        deadline: Instant,
+    ) -> Result<Option<LatestRun>, Error> {
+        let mut latest = None;
+        for _ in 0..RUNS_MAX {
+            let next = match self.find(tenant, id, deadline).await {
+                Ok(row) => {
+                    let (state, next) = (row.state, row.redriven_as);
+                    let row = Some(row);
+                    latest = Some(LatestRun { id, state, row });
+                    next
+                }
+                Err(Error::JobNotFound(_)) => {
+                    let known = self.find_known_job(tenant, id, deadline).await?;
+                    latest = known.as_ref().map(|known| LatestRun {
+                        id,
+                        state: known.state,
+                        row: None,
+                    });
+                    match known.and_then(|known| known.merged_into) {
+                        None => self.derived_redrive(tenant, id, deadline).await?,
+                        merged_into => merged_into,
+                    }
+                }
+                Err(error) => return Err(error),
+            };
+            let Some(next) = next else { break };
+            id = next;
+        }
+        Ok(latest)
+    }
+
+    /// Returns the redrive that has the id derived from `job`, if it exists. It can outlive the job's row.
+    async fn derived_redrive(&self, tenant: TenantId, job: JobId, deadline: Instant) -> Result<Option<JobId>, Error> {
+        let known = self.find_known_job(tenant, job.redriven(), deadline).await?;
+        let is_redrive = known.is_some_and(|known| known.redriven_from == Some(job));
+        Ok(is_redrive.then(|| job.redriven()))
+    }
+
+    /// Updates the steps that a redrive inherits with the current state of their child jobs. The state machine rejects
+    /// the redrive with `SearchHistoryAgain` if an adopted child finishes in the meantime.
+    pub(crate) async fn settle_children(
+        &self,
+        tenant: TenantId,
+        redrive: &mut JobSpec,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        for child in redrive.unsettled_children() {
+            let latest = self.latest_run(tenant, child, deadline).await?;
+            let row = latest.and_then(|latest| latest.row);
+            redrive.settle_child(child, row.as_deref());
+        }
+        Ok(())
+    }
+
+    /// Rejects the redrive of a child job unless a later redrive of its parent would adopt the new job. Otherwise, the
+    /// child would run twice, or no job would read its result.
+    pub(super) async fn check_parent_can_adopt(&self, child: &JobRow, deadline: Instant) -> Result<(), Error> {
+        let (Some(original), job) = (child.spec.owning_parent(), child.spec.id) else {
+            return Ok(());
+        };
+        let latest = self.latest_run(child.tenant, original, deadline).await?;
+        let Some(parent) = latest.and_then(|latest| latest.row) else {
+            return Ok(());
+        };
+        if !parent.state.is_redrivable() {
+            let (parent, state) = (parent.spec.id, parent.state);
+            return Err(Error::ParentCannotAdopt { job, parent, state });
+        }
+        let mut steps = parent.steps.iter().filter(|step| step.child().is_some());
+        let step = steps.find(|step| Some(&step.name) == child.spec.parent_step());
+        let is_own = match step.and_then(muster_core::Step::child) {
+            _ if parent.spec.id == original => true,
+            Some(own) if own != job => {
+                let latest = self.latest_run(child.tenant, own, deadline).await?;
+                latest.is_some_and(|latest| latest.id == job)
+            }
+            own => own.is_some(),
+        };
+        let parent = parent.spec.id;
+        is_own.then_some(()).ok_or(Error::JobOfParent { job, parent })
+    }
+}
