@@ -307,6 +307,12 @@ pub(crate) fn local(code: Code, reason: &str, message: impl Into<String>) -> Rea
     }
 }
 
+/// Returns the error for a call that the cluster is too old to perform. `features` is a plural noun, such as `signals`.
+pub(crate) fn needs_upgrade(features: &str) -> Error {
+    let message = format!("{features} require release 0.4; install it on all nodes and run `muster cluster upgrade`");
+    Error::NotDone(Box::new(local(Code::Unimplemented, "CALL_UNSUPPORTED", message)))
+}
+
 /// Returns the final error of a call whose last attempt failed with `reason`.
 ///
 /// `maybe_done` is true if an attempt received no response. In that case, only a rejection that depends solely on the

@@ -106,7 +106,7 @@ pub use crate::jobs::cancel::{CancelGrace, CancelOutcome, Cancelled};
 pub use crate::jobs::definition::{Job, RawJob};
 pub use crate::jobs::details::JobDetails;
 pub use crate::jobs::explain::{
-    AttemptHolder, Backlog, JobDiagnosis, JobExplanation, LanePosition, LimitCause, LimitWait, OrderingWait,
+    AttemptHolder, Backlog, JobDiagnosis, JobExplanation, LanePosition, LimitCause, LimitWait, OrderingWait, StepsWait,
     TenantShare, UniqueKeyWait, WaitReason, WorkerMatch,
 };
 pub use crate::jobs::id::JobId;
@@ -115,8 +115,10 @@ pub use crate::jobs::operate::{ChangedJobs, JobEvent, RefusedJob};
 pub use crate::jobs::options::{Enqueue, OrderingPolicy};
 pub use crate::jobs::origin::Origin;
 pub use crate::jobs::priority::{PriorityChange, PriorityOrder};
+pub use crate::jobs::signals::{Signal, Signalled};
 pub use crate::jobs::stale_reads::{Stale, StaleReads};
 pub use crate::jobs::states::{JobState, Priority};
+pub use crate::jobs::steps::{StepInfo, StepState, StepType};
 pub use crate::jobs::unique::{OnConflict, Unique, UniqueUntil};
 pub use crate::jobs::views::{JobFailure, JobInfo, JobPage, NextJob, Progress};
 pub use crate::queues::defaults::{JobDefaults, JobOption};

@@ -23,7 +23,8 @@ pub enum AttemptEnd {
     Crashed,
     /// The worker handed the job back without finishing it.
     HandedBack,
-    /// The handler snoozed the job, asking for it to run again after a delay.
+    /// The handler snoozed the job, asking for it to run again after a delay, or suspended it (see
+    /// [`AttemptInfo::suspended`]).
     Snoozed,
     /// The handler reported that a downstream service is throttling requests.
     Throttled,
@@ -113,6 +114,8 @@ pub struct AttemptInfo {
     pub ended_at: Option<SystemTime>,
     /// Outcome of the attempt. `None` while it is running.
     pub end: Option<AttemptEnd>,
+    /// True if the handler suspended the job to wait for steps. `end` is then [`AttemptEnd::Snoozed`].
+    pub suspended: bool,
     /// The failure, or the reason why the job was handed back.
     pub failure: Option<JobFailure>,
     /// The most recent lines that the handler logged, oldest first.
@@ -137,6 +140,7 @@ impl From<v1::Attempt> for AttemptInfo {
             started_at: time(attempt.started_at),
             ended_at: time(attempt.ended_at),
             end: AttemptEnd::from_proto(attempt.end),
+            suspended: attempt.suspended,
             failure: attempt.error.map(JobFailure::from),
             log_left_out: log.before.unwrap_or(0),
             log: log.lines.into_iter().map(line).collect(),

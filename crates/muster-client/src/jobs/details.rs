@@ -13,6 +13,7 @@ use crate::encryption::marker;
 use crate::error::Result;
 use crate::jobs::id::JobId;
 use crate::jobs::stale_reads::{Consistency, Stale, StaleReads, WithFreshness};
+use crate::jobs::steps::StepInfo;
 use crate::jobs::views::JobInfo;
 
 /// The metadata key whose value is `true` for a job in debug mode.
@@ -37,6 +38,13 @@ pub struct JobDetails {
     /// The retry delays, if the job's backoff policy is an explicit list, in which case [`JobInfo::backoff`] is `None`.
     /// Empty for other policies.
     pub backoff_list: Vec<Duration>,
+    /// All of the job's steps and signals, in the order in which they were recorded. A cluster of release 0.3 reports
+    /// none.
+    pub timeline: Vec<StepInfo>,
+    /// Number of times that the handler has suspended the job. See also [`JobInfo::is_suspended`].
+    pub suspensions: u32,
+    /// If a step of the job [`JobInfo::parent`] started this job, the name of that step.
+    pub parent_step: Option<String>,
 }
 
 impl JobDetails {
@@ -54,8 +62,8 @@ impl JobInfo {
 }
 
 impl Client {
-    /// Like [`Client::get`], but also returns who enqueued the job, its saved checkpoint and its list of retry delays,
-    /// and decompresses the payload.
+    /// Like [`Client::get`], but also returns who enqueued the job, its timeline of steps, its saved checkpoint and its
+    /// list of retry delays, and decompresses the payload.
     pub async fn get_details(&self, id: JobId) -> Result<JobDetails> {
         Ok(self.read_details(id, Consistency::Linearizable).await?.0)
     }
@@ -65,8 +73,16 @@ impl Client {
             id: id.to_string(),
             consistency: consistency.to_proto(),
         };
-        let response = self.read(consistency, rpc!(JobServiceClient::get_job), request).await?;
+        let mut response: v1::GetJobResponse = self.read(consistency, rpc!(JobServiceClient::get_job), request).await?;
+        let timeline = response
+            .job
+            .as_mut()
+            .map_or_else(Vec::new, |job| self.take_timeline(job));
         let message = response.job.as_ref();
+        let suspensions = message.map_or(0, |job| job.suspensions);
+        let parent_step = message
+            .map(|job| job.parent_step.clone())
+            .filter(|name| !name.is_empty());
         let enqueued_by = message
             .map(|job| job.enqueued_by.clone())
             .filter(|name| !name.is_empty());
@@ -96,13 +112,17 @@ impl Client {
             enqueued_by,
             checkpoint,
             backoff_list,
+            timeline,
+            suspensions,
+            parent_step,
         };
         Ok((details, response.freshness))
     }
 }
 
 impl StaleReads<'_> {
-    /// Returns a job with its enqueuer, checkpoint and retry delays, possibly out of date. See [`Client::get_details`].
+    /// Returns a job with its enqueuer, timeline, checkpoint and retry delays, possibly out of date. See
+    /// [`Client::get_details`].
     pub async fn get_details(&self, id: JobId) -> Result<Stale<JobDetails>> {
         self.client.read_details(id, Consistency::Stale).await.map(Stale::new)
     }

@@ -13,6 +13,7 @@ use crate::events::WaitFor;
 use crate::jobs::id::JobId;
 use crate::jobs::stale_reads::{Consistency, WithFreshness};
 use crate::jobs::states::JobState;
+use crate::jobs::steps::StepInfo;
 use crate::jobs::views::{JobInfo, time};
 use crate::limits::{Limit, LimitLevel};
 
@@ -109,8 +110,22 @@ pub enum WaitReason {
         /// IDs and states of up to 20 unfinished jobs that this job depends on.
         first: Vec<(String, JobState)>,
     },
+    /// The handler is suspended until some of its steps complete.
+    Steps(StepsWait),
     /// A reason that this version of the client does not recognise.
     Unknown,
+}
+
+/// The steps that a suspended job is waiting for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StepsWait {
+    /// Number of steps that must still complete before the job resumes.
+    pub remaining: u32,
+    /// Number of awaited steps that are pending.
+    pub pending: u32,
+    /// Up to the first 20 of the pending steps.
+    pub first: Vec<StepInfo>,
 }
 
 /// Details of a job's wait for its unique key.
@@ -321,6 +336,11 @@ impl WaitReason {
                 wait: missing.wait.unwrap_or_default().into(),
                 until: time(missing.until),
             },
+            Some(Why::Steps(wait)) => Self::Steps(StepsWait {
+                remaining: wait.remaining,
+                pending: wait.pending,
+                first: wait.first.into_iter().map(StepInfo::from).collect(),
+            }),
             Some(Why::Parents(wait)) => Self::Parents {
                 count: wait.count,
                 first: wait

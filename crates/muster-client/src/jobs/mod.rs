@@ -1,4 +1,4 @@
-//! Enqueueing, reading, awaiting and redriving jobs.
+//! Enqueueing, reading and awaiting jobs.
 
 pub(crate) mod attempts;
 pub(crate) mod backoff;
@@ -13,8 +13,11 @@ pub(crate) mod operate;
 pub(crate) mod options;
 pub(crate) mod origin;
 pub(crate) mod priority;
+mod redrive;
+pub(crate) mod signals;
 pub(crate) mod stale_reads;
 pub(crate) mod states;
+pub(crate) mod steps;
 pub(crate) mod unique;
 pub(crate) mod views;
 
@@ -468,36 +471,6 @@ impl Client {
             watch.next().await.map(|item| (item, watch))
         })
         .fuse()
-    }
-
-    /// Creates a new job from a dead job, with its attempt and crash counts reset.
-    ///
-    /// The call is idempotent: calling it again returns the same new job, with `existed` set.
-    pub async fn redrive(&self, id: JobId) -> Result<Enqueued> {
-        self.send_redrive(id, String::new()).await
-    }
-
-    /// Like [`Self::redrive`], but with an explicit ID for the new job. Each distinct ID creates another job.
-    pub async fn redrive_as(&self, id: JobId, new_id: JobId) -> Result<Enqueued> {
-        self.send_redrive(id, new_id.to_string()).await
-    }
-
-    /// Runs a finished job again as a new job with the ID `new_id`. If `new_id` is empty, the server derives the new ID
-    /// deterministically.
-    async fn send_redrive(&self, id: JobId, new_id: String) -> Result<Enqueued> {
-        let message = v1::RedriveJobRequest {
-            id: id.to_string(),
-            new_id,
-        };
-        let response = self.change(rpc!(JobServiceClient::redrive_job), message).await?;
-        let job = response.job.unwrap_or_default();
-        let new_id = job.id.parse().map_err(|_| {
-            final_error(
-                local(Code::Internal, "BAD_ANSWER", "the response contains no job"),
-                true,
-            )
-        })?;
-        Ok(Enqueued::from_proto(&job, new_id))
     }
 }
 

@@ -64,7 +64,8 @@ impl ChangedJobs {
 }
 
 impl Client {
-    /// Makes waiting jobs due immediately by skipping the rest of their delay, `run_at` time or backoff.
+    /// Makes waiting jobs due immediately by skipping the rest of their delay, `run_at` time or backoff. For a
+    /// suspended job, completes the earliest timer that it is waiting for.
     ///
     /// Limits, ordering keys and pauses still apply. Running and finished jobs are reported in
     /// [`ChangedJobs::refused`].

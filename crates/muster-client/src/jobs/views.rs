@@ -185,7 +185,7 @@ pub struct JobInfo {
     /// The event that the job waited for, once it has been published.
     pub event: Option<Box<ReceivedEvent>>,
     /// Names of the steps that the handler has completed and that later attempts skip. Empty once the job has
-    /// succeeded.
+    /// succeeded. [`crate::JobDetails::timeline`] also has the handler's waits and the job's signals.
     pub steps: Vec<String>,
     /// Progress of the most recent attempt.
     pub progress: Option<Progress>,
@@ -340,6 +340,12 @@ impl JobInfo {
     /// Parses the job's ID into the [`JobId`] that client methods accept.
     pub fn job_id(&self) -> Result<JobId> {
         self.id.parse()
+    }
+
+    /// Returns true while the job is blocked because its handler is waiting for steps.
+    pub fn is_suspended(&self) -> bool {
+        // Every other cause blocks a job only before its first attempt. A suspension also resets the attempt count.
+        self.state == JobState::Blocked && self.started_at.is_some() && self.attempts == 0
     }
 
     /// Returns the job's tags. See [`crate::JobSearch::tag`].

@@ -1,0 +1,90 @@
+//! Redriving one job, which runs it again as a new job.
+
+use muster_proto::v1;
+use muster_proto::v1::job_service_client::JobServiceClient;
+use tonic::Code;
+
+use crate::client::Client;
+use crate::connection::rpc::rpc;
+use crate::error::{Error, Result, final_error, local, needs_upgrade};
+use crate::jobs::Enqueued;
+use crate::jobs::fields::text;
+use crate::jobs::id::{JobId, id_text};
+
+/// The feature level at which every node supports `RedriveJobRequest.from_step`.
+const FROM_STEP_LEVEL: u32 = 5;
+
+impl Client {
+    /// Creates a new job from a dead job, with its attempt and crash counts reset.
+    ///
+    /// The call is idempotent: calling it again returns the same new job, with `existed` set.
+    pub async fn redrive(&self, id: JobId) -> Result<Enqueued> {
+        self.send_redrive(id, None, String::new()).await
+    }
+
+    /// Like [`Self::redrive`], but with an explicit ID for the new job. Each distinct ID creates another job.
+    pub async fn redrive_as(&self, id: JobId, new_id: JobId) -> Result<Enqueued> {
+        self.send_redrive(id, Some(new_id), String::new()).await
+    }
+
+    /// Like [`Self::redrive`], but the new job does not inherit the step with the given name, or the steps and signals
+    /// that were recorded after it, so its handler runs those steps again.
+    ///
+    /// To redrive a job that has already been redriven, pass a `new_id` as for [`Self::redrive_as`]. Requires a cluster
+    /// of release 0.4 or later.
+    pub async fn redrive_from_step(&self, id: JobId, step: &str, new_id: Option<JobId>) -> Result<Enqueued> {
+        let step = text("from_step", Some(step.to_owned()))?;
+        self.check_from_step(id, &step).await?;
+        self.send_redrive(id, new_id, step).await
+    }
+
+    /// Checks that the cluster supports `from_step`, because a node of release 0.3 would ignore the field and keep all
+    /// steps.
+    async fn check_from_step(&self, id: JobId, step: &str) -> Result<()> {
+        let details = self.get_details(id).await?;
+        let (timeline, names) = (details.timeline, details.job.steps);
+        if timeline.is_empty() && names.is_empty() {
+            return Err(Error::Invalid {
+                field: "from_step",
+                message: format!("{step:?} is not a step of job {id}, which has no steps"),
+            });
+        }
+        // A step has a time only if it was recorded at the required level, and the level never falls.
+        let mut times = timeline.iter().map(|step| step.opened_at.or(step.completed_at));
+        let is_supported = if timeline.is_empty() {
+            false
+        } else if times.any(|at| at.is_some()) {
+            true
+        } else {
+            match self.upgrade_info().await {
+                Ok(upgrade) => upgrade.level >= FROM_STEP_LEVEL,
+                // The caller may not read the level, but the timeline shows that the responding node is new enough.
+                Err(error) if error.code() == Some(Code::PermissionDenied) => true,
+                Err(error) => return Err(error),
+            }
+        };
+        if is_supported {
+            Ok(())
+        } else {
+            Err(needs_upgrade("redrives from a step"))
+        }
+    }
+
+    /// Runs a finished job again as a new job. Without a `new_id`, the server derives the new ID deterministically.
+    async fn send_redrive(&self, id: JobId, new_id: Option<JobId>, from_step: String) -> Result<Enqueued> {
+        let message = v1::RedriveJobRequest {
+            id: id.to_string(),
+            new_id: id_text(new_id),
+            from_step,
+        };
+        let response = self.change(rpc!(JobServiceClient::redrive_job), message).await?;
+        let job = response.job.unwrap_or_default();
+        let new_id = job.id.parse().map_err(|_| {
+            final_error(
+                local(Code::Internal, "BAD_ANSWER", "the response contains no job"),
+                true,
+            )
+        })?;
+        Ok(Enqueued::from_proto(&job, new_id))
+    }
+}
