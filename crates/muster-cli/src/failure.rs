@@ -241,6 +241,19 @@ impl Failure {
         if error.reason().is_some_and(|reason| reason.reason == "TENANT_NOT_FOUND") {
             return Some("see muster tenant list, or create the tenant with muster tenant create");
         }
+        if error.reason().is_some_and(|reason| reason.reason == "SIGNAL_CONFLICT") {
+            return Some("to send a different signal, use another --signal-id");
+        }
+        if error.reason().is_some_and(|reason| reason.reason == "JOB_FINISHED") {
+            return Some("see muster job get; if you redrive the job, the new job receives the signals for this id");
+        }
+        if error
+            .reason()
+            .is_some_and(|reason| reason.message.contains("muster cluster upgrade"))
+        {
+            // The message contains the remedy.
+            return None;
+        }
         Some(match error.code()? {
             Code::Unavailable => {
                 "check --address or the context (muster context list), and that a majority of the nodes are running \

@@ -158,7 +158,11 @@ pub(super) fn job(job: &JobInfo, now: SystemTime) -> Item {
         id: job.id.clone(),
         cells: vec![
             text(&job.kind),
-            text(job.state.as_str()),
+            text(if job.is_suspended() {
+                "suspended"
+            } else {
+                job.state.as_str()
+            }),
             since(started.or(job.available_at), now),
             Cell {
                 text: format!("{}/{}", job.attempts, job.max_attempts),

@@ -1,4 +1,4 @@
-//! `muster job …`: enqueues, lists, inspects, cancels, redrives and replays jobs.
+//! `muster job …`: enqueues, lists, inspects, signals, cancels, redrives and replays jobs.
 
 pub(crate) mod cancel;
 pub(crate) mod enqueue;
@@ -6,6 +6,7 @@ pub(crate) mod logs;
 pub(crate) mod operate;
 pub(crate) mod redrive;
 mod replay;
+mod signal;
 pub(crate) mod wait;
 
 use std::fmt::Write as _;
@@ -103,6 +104,8 @@ pub enum Verb {
         /// Job id
         id: JobId,
     },
+    /// Send a signal to a live job; the job stores it until its handler receives it
+    Signal(signal::SignalArgs),
     /// Cancel jobs by id or filter; waiting jobs are cancelled immediately, and running jobs are asked to stop
     Cancel(cancel::CancelArgs),
     /// Show or set how long running jobs of a queue or kind get to stop after they are cancelled
@@ -115,6 +118,8 @@ pub enum Verb {
         which: Which,
     },
     /// Run waiting jobs now, by id or filter, skipping their delay, start time or backoff; limits, ordering keys and pauses still apply
+    ///
+    /// For a suspended job that is selected by id, this completes the earliest timer that its handler is waiting for.
     RunNow(operate::RunNowArgs),
     /// Delete finished jobs from the history immediately
     Delete {
@@ -190,7 +195,7 @@ impl Which {
 
 /// Jobs that finished unsuccessfully, selected by id or filter.
 #[derive(Args, Debug)]
-#[group(required = true, multiple = true, args = ["id", "new_id"], args = JobFilter::ARGS, arg = "limit")]
+#[group(required = true, multiple = true, args = ["id", "new_id", "from_step"], args = JobFilter::ARGS, arg = "limit")]
 #[command(mut_arg("state", |arg| {
     arg.help("Select jobs in any of these states: dead, cancelled, expired [default: dead]")
         .value_parser(parse::redrivable_state)
@@ -202,6 +207,10 @@ pub struct Dead {
     /// Id for the new job; required only to redrive the same job a second time
     #[arg(long, requires = "id")]
     pub(super) new_id: Option<JobId>,
+    /// Run this step again, and discard the steps and signals that were recorded after it; `job get` lists the steps
+    #[arg(long, value_name = "NAME", requires = "id")]
+    #[arg(conflicts_with_all = JobFilter::ARGS, conflicts_with = "limit")]
+    pub(super) from_step: Option<String>,
     #[command(flatten)]
     pub(super) filter: JobFilter,
     /// Redrive at most this many: the newest jobs without an ordering key, then the earliest with one
@@ -301,6 +310,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 .text(jobs::json(&job, true), &jobs::page(&job, SystemTime::now()));
             wait::require_success(action, id, job.state, job.failure)
         }
+        Verb::Signal(args) => signal::run(run, args).await,
         Verb::Cancel(args) => cancel::run(run, args).await,
         Verb::CancelGrace(args) => cancel::grace(run, args).await,
         Verb::SetPriority { priority, which } => {

@@ -14,21 +14,26 @@ use crate::views::jobs;
 
 pub(crate) async fn run(run: &Run, which: Dead) -> Result<(), Failure> {
     match which.id {
-        Some(id) => by_id(run, id, which.new_id).await,
+        Some(id) => by_id(run, id, which.new_id, which.from_step.as_deref()).await,
         None => by_filter(run, which).await,
     }
 }
 
-async fn by_id(run: &Run, id: JobId, new_id: Option<JobId>) -> Result<(), Failure> {
-    let redriven = match new_id {
-        Some(new_id) => run.client.redrive_as(id, new_id).await,
-        None => run.client.redrive(id).await,
+async fn by_id(run: &Run, id: JobId, new_id: Option<JobId>, from_step: Option<&str>) -> Result<(), Failure> {
+    let redriven = match (from_step, new_id) {
+        (Some(step), new_id) => run.client.redrive_from_step(id, step, new_id).await,
+        (None, Some(new_id)) => run.client.redrive_as(id, new_id).await,
+        (None, None) => run.client.redrive(id).await,
     };
     let enqueued = redriven.map_err(|error| {
         Failure::new(format!("redrive job {id}"), error)
             .if_unknown("the job may have been redriven; it is safe to retry the command")
     })?;
     if enqueued.existed {
+        if from_step.is_some() {
+            run.output
+                .remark("--from-step does not change an earlier redrive; to start another, pass an unused --new-id");
+        }
         run.output.remark("the job was already redriven as:");
     }
     run.output.text(jobs::enqueued(&enqueued), &enqueued.id.to_string());

@@ -23,7 +23,9 @@ use super::start_failures::StartFailures;
 
 /// The exit code for a permanent failure: `EX_DATAERR` in `sysexits.h`.
 const EXIT_PERMANENT: i32 = 65;
-const RESULT_BYTES_MAX: u64 = 64 << 10;
+/// The maximum size of a job's result. A cluster of release 0.3 accepts only 64 KiB, and fails the job with an error
+/// that names that limit.
+const RESULT_BYTES_MAX: u64 = 256 << 10;
 /// The maximum length of a log line read from a job command's standard error. Longer lines are split.
 const LINE_BYTES_MAX: u64 = 4 << 10;
 /// How many bytes from the end of a failed job command's standard error are reported as the error's details.

@@ -17,6 +17,7 @@ use crate::output::table;
 use crate::views::abandoned;
 use crate::views::events;
 use crate::views::jobs;
+use crate::views::jobs::steps;
 use crate::views::limits;
 use crate::views::routing;
 
@@ -58,6 +59,11 @@ pub(crate) fn page(explained: &JobExplanation, problem: Option<&RoutingProblem>,
                 fact("remedy", routing::remedy(problem));
             }
             None => fact(name, line(reason, explained, now)),
+        }
+        if let WaitReason::Steps(wait) = reason {
+            for remedy in steps::remedies(job, wait) {
+                fact("remedy", remedy);
+            }
         }
     }
     if let Some(failure) = &job.failure {
@@ -132,7 +138,7 @@ fn state(job: &JobInfo, now: SystemTime) -> String {
         attempts => format!(", {attempts} of {} attempts", job.max_attempts),
     };
     let since = since.map_or_else(String::new, |at| format!(" ({})", human::relative(Some(at), now)));
-    format!("{}{since}{attempts}", job.state)
+    format!("{}{since}{attempts}", jobs::state(job))
 }
 
 fn no_reason(explained: &JobExplanation, now: SystemTime) -> String {
@@ -180,6 +186,7 @@ fn line(reason: &WaitReason, explained: &JobExplanation, now: SystemTime) -> Str
         WaitReason::Limit(wait) => limit(wait, now),
         WaitReason::UniqueKey(wait) => unique::wait(wait, now),
         WaitReason::Event { wait, until } => events::missing(wait, *until, now),
+        WaitReason::Steps(wait) => steps::wait(wait, now),
         WaitReason::Parents { count, first } => {
             let named = first.iter().take(3).map(|(job, state)| format!("{job} ({state})"));
             let named = named.collect::<Vec<_>>().join(", ");
@@ -470,6 +477,7 @@ fn reason_json(reason: &WaitReason) -> Value {
         }),
         WaitReason::NoSlot => json!({ "reason": "no_slot" }),
         WaitReason::UniqueKey(wait) => unique::wait_json(wait),
+        WaitReason::Steps(wait) => steps::wait_json(wait),
         WaitReason::Event { wait, until } => {
             json!({ "reason": "event", "wait_for": events::wait_json(wait), "until": until.and_then(rfc3339) })
         }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::input::unique;
 use crate::output::json::{Json, instant, millis, secret};
 use crate::views::events;
-use crate::views::jobs::timeline;
+use crate::views::jobs::{steps, timeline};
 
 pub(crate) fn enqueued(enqueued: &Enqueued) -> Value {
     json!({ "id": enqueued.id.to_string(), "state": enqueued.state.as_str(), "existed": enqueued.existed })
@@ -67,6 +67,7 @@ pub(crate) fn json(job: &JobInfo, with_payload: bool) -> Json {
     let source =
         json!({ "origin": job.origin, "parent": job.parent, "batch": job.batch, "replay_of": job.replay_of() });
     let value = Json::from(merge_objects(merge_objects(fields, source), options(job)))
+        .with("suspended", json!(job.is_suspended()))
         .with("event", events::received_json(job.event.as_deref()))
         .with("result", secret(&job.result, job.result_key()));
     if !with_payload {
@@ -95,6 +96,9 @@ pub(crate) fn json(job: &JobInfo, with_payload: bool) -> Json {
 pub(crate) fn details_json(details: &JobDetails) -> Json {
     let value = json(&details.job, true)
         .with("enqueued_by", json!(details.enqueued_by))
+        .with("timeline", details.timeline.iter().map(steps::json).collect::<Json>())
+        .with("suspensions", json!(details.suspensions))
+        .with("parent_step", json!(details.parent_step))
         .with("compressed_bytes", json!(details.compressed_bytes))
         .with("checkpoint", secret(&details.checkpoint, details.checkpoint_key()));
     if details.backoff_list.is_empty() {

@@ -2,6 +2,7 @@
 
 pub(crate) mod explain;
 mod json_output;
+mod steps;
 pub(crate) mod timeline;
 
 use std::fmt::Write as _;
@@ -40,11 +41,12 @@ pub(crate) fn row(job: &JobInfo, now: SystemTime) -> Vec<String> {
     } else {
         job.available_at
     };
+    let stuck = if job.suspected_stuck { ", stuck?" } else { "" };
     vec![
         job.id.clone(),
         job.queue.clone(),
         job.kind.clone(),
-        state(job),
+        format!("{}{stuck}", state(job)),
         format!("{}/{}", job.attempts, job.max_attempts),
         human::relative(job.enqueued_at, now),
         human::relative(at, now),
@@ -52,9 +54,9 @@ pub(crate) fn row(job: &JobInfo, now: SystemTime) -> Vec<String> {
     ]
 }
 
-/// Formats the job's state, as `running, stuck?` if the job has been running far longer than is typical for its kind.
+/// Formats the job's state, as `blocked, suspended` if its handler is waiting for steps.
 fn state(job: &JobInfo) -> String {
-    let suffix = if job.suspected_stuck { ", stuck?" } else { "" };
+    let suffix = if job.is_suspended() { ", suspended" } else { "" };
     format!("{}{suffix}", job.state)
 }
 
@@ -89,6 +91,8 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
         .map(|details| &details.backoff_list[..])
         .filter(|delays| !delays.is_empty());
     let compressed = details.and_then(|details| details.compressed_bytes);
+    let recorded = details.map(|details| &details.timeline[..]).unwrap_or_default();
+    let suspensions = details.map_or(0, |details| details.suspensions);
     let instant = |at: Option<SystemTime>| {
         let text = rfc3339(at?)?;
         Some(format!("{text} ({})", human::relative(at, now)))
@@ -141,7 +145,7 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
         ("queue", Some(job.queue.clone())),
         ("kind", Some(format!("{} (version {})", job.kind, job.schema_version))),
         ("priority", Some(job.priority.to_string())),
-        ("state", Some(job.state.to_string())),
+        ("state", Some(state(job))),
         (
             "stuck?",
             job.suspected_stuck
@@ -151,6 +155,10 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
         (
             "crashes",
             (job.crashes > 0 || job.max_crashes != 3).then(|| format!("{} of {}", job.crashes, job.max_crashes)),
+        ),
+        (
+            "suspensions",
+            (suspensions > 0).then(|| human::count(suspensions.into())),
         ),
         ("schedule", scheduled(job)),
         ("enqueued", instant(job.enqueued_at)),
@@ -173,7 +181,10 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
         ("order", order(job)),
         ("labels", (!labels.is_empty()).then_some(labels)),
         ("preferred", (!preferred.is_empty()).then_some(preferred)),
-        ("steps done", (!job.steps.is_empty()).then(|| job.steps.join(", "))),
+        (
+            "steps done",
+            (recorded.is_empty() && !job.steps.is_empty()).then(|| job.steps.join(", ")),
+        ),
         ("unique", job.unique.as_ref().map(unique::line)),
         ("run at", instant(job.run_at)),
         (
@@ -192,6 +203,7 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
             (job.origin != Origin::Api).then(|| job.origin.as_str().to_owned()),
         ),
         ("parent", job.parent.clone().filter(|_| job.cancelled_parent.is_none())),
+        ("parent step", details.and_then(|details| details.parent_step.clone())),
         ("batch", job.batch.clone()),
         ("needs", job.wait_for.as_deref().map(events::named)),
         ("got event", job.event.as_ref().map(|event| format!("{:?}", event.id))),
@@ -224,6 +236,12 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
     page.push_str("\n\ntimeline");
     for line in timeline::lines(job) {
         let _ = write!(page, "\n  {line}");
+    }
+    if !recorded.is_empty() {
+        page.push_str("\n\nsteps");
+        for line in steps::lines(job, recorded, now) {
+            let _ = write!(page, "\n  {line}");
+        }
     }
     page
 }
@@ -335,6 +353,9 @@ fn blob(data: &[u8], option: &str) -> String {
 pub(crate) fn change(job: &JobInfo, now: SystemTime) -> String {
     let mut line = format!("{}  {:<9}", rfc3339(now).unwrap_or_default(), job.state.as_str());
     let _ = write!(line, "  attempts {}/{}", job.attempts, job.max_attempts);
+    if job.is_suspended() {
+        line.push_str("  suspended");
+    }
     if !job.state.is_terminal() && job.available_at.is_some_and(|at| at > now) {
         let _ = write!(line, "  next {}", human::relative(job.available_at, now));
     }

@@ -91,6 +91,7 @@ fn line(attempt: &AttemptInfo, since: Option<SystemTime>) -> String {
         Some(AttemptEnd::Crashed) if attempt.failure.is_some() => "lost",
         Some(AttemptEnd::Crashed) => "worker crashed or lost its connection",
         Some(AttemptEnd::HandedBack) => "returned by the worker",
+        Some(AttemptEnd::Snoozed) if attempt.suspended => "suspended",
         Some(AttemptEnd::Snoozed) => "snoozed by the handler",
         Some(AttemptEnd::Throttled) => "throttled by an external service",
         Some(AttemptEnd::Cancelled) => "stopped on cancellation",
@@ -158,6 +159,7 @@ pub(crate) fn attempts(job: &JobInfo) -> Value {
             "started_at": instant(attempt.started_at),
             "ended_at": instant(attempt.ended_at),
             "end": attempt.end.map(AttemptEnd::as_str),
+            "suspended": attempt.suspended,
             "error": attempt.failure.as_ref().map(|failure| json!({
                 "class": failure.class,
                 "message": failure.message,

@@ -1,0 +1,194 @@
+//! Formats the steps and signals of a job, for its detail page and for `muster job explain`.
+
+use std::fmt::Write as _;
+use std::time::SystemTime;
+
+use muster_client::{JobInfo, JobState, StepInfo, StepState, StepType, StepsWait};
+use serde_json::{Value, json};
+
+use crate::output::human;
+use crate::output::json::{Json, instant, secret};
+
+/// The maximum length of a step's result or error message on a job's detail page, in characters.
+const OUTCOME_CHARS: usize = 100;
+/// The number of awaited steps that a one-line summary names.
+const NAMED_MAX: usize = 3;
+
+/// Returns one timestamped line for each of the job's steps and signals, in the order in which they were recorded.
+pub(super) fn lines(job: &JobInfo, steps: &[StepInfo], now: SystemTime) -> Vec<String> {
+    let line = |step: &StepInfo| {
+        let at = instant(step.opened_at.or(step.completed_at)).unwrap_or_default();
+        let line = format!("{at:24}  {}: {}", title(step), status(job, step, now));
+        muster_print::escape_line(&line).into_owned()
+    };
+    steps.iter().map(line).collect()
+}
+
+/// Identifies a step, as in `signal "approval" #1` or `child "pack" (job 0190… of kind pack)`.
+fn title(step: &StepInfo) -> String {
+    let mut title = format!("{} {:?}", step.step_type.as_str(), step.name);
+    if let Some(number) = step.signal_number {
+        let _ = write!(title, " #{number}");
+    }
+    if let Some(event) = &step.event {
+        let key = step.event_key.as_ref().map(|key| format!(" with key {key:?}"));
+        let _ = write!(title, " ({event}{})", key.unwrap_or_default());
+    }
+    if let (Some(id), Some(kind)) = (&step.child_id, &step.child_kind) {
+        let detached = if step.detached { ", detached" } else { "" };
+        let _ = write!(title, " (job {id} of kind {kind}{detached})");
+    }
+    title
+}
+
+/// Describes the state of a step, with its duration and its result or error.
+fn status(job: &JobInfo, step: &StepInfo, now: SystemTime) -> String {
+    let state = match (step.state, step.step_type) {
+        (StepState::Pending, _) if job.state.is_terminal() => return "not completed".to_owned(),
+        (StepState::Pending, _) if step.awaited && job.is_suspended() => return format!("awaited{}", due(step, now)),
+        (StepState::Pending, _) => return format!("open{}", due(step, now)),
+        (StepState::Succeeded, StepType::Timer) => "elapsed",
+        (StepState::Succeeded, StepType::Event | StepType::Signal) => "received",
+        (StepState::TimedOut, _) => "timed out",
+        // A child that succeeded fails its step if the result is too large.
+        (state, _) => step
+            .child_state
+            .filter(|child| *child != JobState::Succeeded)
+            .map_or(state.as_str(), JobState::as_str),
+    };
+    let mut status = state.to_owned();
+    let span = step.opened_at.zip(step.completed_at);
+    if let Some(waited) = span.and_then(|(from, to)| to.duration_since(from).ok()) {
+        let _ = write!(status, " after {}", human::duration(waited));
+    }
+    if let Some(outcome) = outcome(step) {
+        let _ = write!(status, ": {}", human::shorten(&outcome, OUTCOME_CHARS));
+    }
+    status
+}
+
+/// Formats the error or result of a completed step, if it has one.
+fn outcome(step: &StepInfo) -> Option<String> {
+    if let Some(failure) = &step.failure {
+        return Some(failure.to_string());
+    }
+    if step.result.is_empty() {
+        return None;
+    }
+    Some(match (step.result_key(), std::str::from_utf8(&step.result)) {
+        (Some(key), _) => format!("encrypted with key {key}"),
+        (None, Ok(text)) => text.to_owned(),
+        (None, Err(_)) => format!("{} of binary data", human::size(step.result.len() as u64)),
+    })
+}
+
+/// Describes when a pending step completes by itself, as in `, times out in 3d`. Empty if it has no time limit.
+fn due(step: &StepInfo, now: SystemTime) -> String {
+    match (step.until, step.step_type) {
+        (None, _) => String::new(),
+        (at, StepType::Timer) => format!(", elapses {}", human::relative(at, now)),
+        (at, _) => format!(", times out {}", human::relative(at, now)),
+    }
+}
+
+/// Describes the steps that a suspended job is waiting for, in one line.
+pub(super) fn wait(wait: &StepsWait, now: SystemTime) -> String {
+    let named = wait.first.iter().take(NAMED_MAX);
+    let named: Vec<_> = named.map(|step| format!("{}{}", title(step), due(step, now))).collect();
+    let more = if wait.pending as usize > named.len() {
+        "; …"
+    } else {
+        ""
+    };
+    let (remaining, pending) = (human::count(wait.remaining.into()), human::count(wait.pending.into()));
+    let how_many = match wait.pending {
+        0 | 1 => String::new(),
+        all if all == wait.remaining => format!("{pending} steps: "),
+        _ => format!("{remaining} of {pending} steps: "),
+    };
+    format!("{how_many}{}{more}", named.join("; "))
+}
+
+/// Returns the commands that complete or explain the steps that [`wait`] names.
+pub(super) fn remedies(job: &JobInfo, wait: &StepsWait) -> Vec<String> {
+    let mut remedies = Vec::new();
+    for remedy in wait.first.iter().take(NAMED_MAX).filter_map(|step| remedy(job, step)) {
+        if !remedies.contains(&remedy) {
+            remedies.push(remedy);
+        }
+    }
+    remedies
+}
+
+fn remedy(job: &JobInfo, step: &StepInfo) -> Option<String> {
+    let id = &job.id;
+    Some(match step.step_type {
+        StepType::Timer => format!("to skip the earliest timer: muster job run-now {id}"),
+        StepType::Signal => format!("to send the signal: muster job signal {id} {}", positional(&step.name)),
+        StepType::Event => {
+            let key = step.event_key.as_deref().map(|key| format!("--key={} ", quote(key)));
+            let name = positional(step.event.as_deref()?);
+            format!(
+                "to publish the event: muster event publish {}{name}",
+                key.unwrap_or_default()
+            )
+        }
+        StepType::Child => format!("to inspect the child: muster job explain {}", step.child_id.as_deref()?),
+        _ => return None,
+    })
+}
+
+/// Formats the last positional argument of a command, so that it is not read as an option.
+fn positional(text: &str) -> String {
+    let separator = if text.starts_with('-') { "-- " } else { "" };
+    format!("{separator}{}", quote(text))
+}
+
+/// Quotes text for a POSIX shell unless it is a plain word, and escapes control characters.
+fn quote(text: &str) -> String {
+    if text
+        .chars()
+        .all(|letter| letter.is_ascii_alphanumeric() || "._-:/".contains(letter))
+    {
+        return text.to_owned();
+    }
+    format!("'{}'", muster_print::escape_line(text).replace('\'', r"'\''"))
+}
+
+/// Formats a step as JSON, with its result or payload.
+pub(super) fn json(step: &StepInfo) -> Json {
+    Json::from(fields(step)).with("result", secret(&step.result, step.result_key()))
+}
+
+/// Formats the steps that a suspended job is waiting for as JSON.
+pub(super) fn wait_json(wait: &StepsWait) -> Value {
+    json!({
+        "reason": "steps",
+        "remaining": wait.remaining,
+        "pending": wait.pending,
+        "first": wait.first.iter().map(fields).collect::<Value>(),
+    })
+}
+
+fn fields(step: &StepInfo) -> Value {
+    json!({
+        "name": step.name,
+        "signal_number": step.signal_number,
+        "type": step.step_type.as_str(),
+        "state": step.state.as_str(),
+        "position": step.position,
+        "opened_at": instant(step.opened_at),
+        "completed_at": instant(step.completed_at),
+        "until": instant(step.until),
+        "awaited": step.awaited,
+        "content_type": (!step.content_type.is_empty()).then_some(&step.content_type),
+        "error": step.failure,
+        "message_id": step.message_id,
+        "event": step.event,
+        "event_key": step.event_key,
+        "child_id": step.child_id,
+        "child_kind": step.child_kind,
+        "child_state": step.child_state.map(JobState::as_str),
+        "detached": step.detached,
+    })
+}
