@@ -61,6 +61,8 @@ pub enum How {
     TimedOut,
     /// The lease was revoked because the worker was lost.
     Crashed,
+    /// The handler waits for steps. The job's attempt, failure and crash counts are reset.
+    Suspended,
 }
 
 /// A worker received the response to a report. A report without this record never received a response.

@@ -391,6 +391,7 @@ impl Resolver {
                     step: Step {
                         name: name(["charge", "ship", "thank"][*step]),
                         result: Bytes::from_static(b"7"),
+                        ..Step::default()
                     },
                 }))
             }

@@ -21,7 +21,7 @@ use crate::{Counts, Effect, Enqueued, Given, How, Id, rollouts_and_alerts};
 pub fn how(outcome: &AttemptOutcome) -> How {
     match outcome {
         AttemptOutcome::Succeeded { .. } | AttemptOutcome::SucceededWith { .. } => How::Succeeded,
-        AttemptOutcome::Failed { retryable: false, .. } => How::FailedForGood,
+        AttemptOutcome::Failed { retryable: false, .. } | AttemptOutcome::StepsFailed { .. } => How::FailedForGood,
         AttemptOutcome::Failed { retry_after, .. } => How::Failed {
             retry_after_ms: *retry_after,
         },
@@ -30,6 +30,7 @@ pub fn how(outcome: &AttemptOutcome) -> How {
         AttemptOutcome::Cancelled => How::Cancelled,
         AttemptOutcome::Throttled { .. } => How::Throttled,
         AttemptOutcome::Crashed { .. } => How::Crashed,
+        AttemptOutcome::Suspended { .. } => How::Suspended,
     }
 }
 

@@ -151,7 +151,7 @@ fn check_against_log(facts: &Facts, findings: &mut Findings) {
                             counters.failed_permanently = true;
                         }
                         How::Crashed => counters.crashes += 1,
-                        How::Succeeded | How::Preempted | How::Snoozed | How::Throttled => {}
+                        How::Succeeded | How::Preempted | How::Snoozed | How::Throttled | How::Suspended => {}
                     }
                 }
                 Effect::Replaced { job, attempts: 0, .. } => {

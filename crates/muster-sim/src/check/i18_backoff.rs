@@ -171,7 +171,7 @@ impl RetryState {
                 })
             }
             How::Snoozed => Some((SNOOZE_MIN, u64::MAX)),
-            How::Succeeded | How::FailedForGood | How::Preempted | How::Throttled => None,
+            How::Succeeded | How::FailedForGood | How::Preempted | How::Throttled | How::Suspended => None,
         }
     }
 }

@@ -18,7 +18,11 @@ pub(super) fn next_note(
     let data = Bytes::copy_from_slice(&rng.word().to_le_bytes());
     if rng.percent(20) {
         let (tenant, name) = (tenant.clone(), rng.pick(&["fetch", "charge", "ship"]).into());
-        let step = Step { name, result: data };
+        let step = Step {
+            name,
+            result: data,
+            ..Step::default()
+        };
         return Command::KeepStep(Box::new(StepReport {
             tenant,
             job,

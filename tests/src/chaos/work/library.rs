@@ -170,5 +170,6 @@ pub(super) fn result(how: How) -> Result<Bytes, JobError> {
         How::Snoozed => Err(JobError::snooze(SNOOZE)),
         How::Throttled => Err(JobError::throttled(API, SNOOZE)),
         How::Cancelled | How::Preempted | How::TimedOut | How::Crashed => Err(JobError::cancelled()),
+        How::Suspended => unreachable!("only the client library suspends jobs"),
     }
 }

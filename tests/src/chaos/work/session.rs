@@ -115,7 +115,7 @@ pub(super) fn report(job: Id, fence: u64, how: How) -> v1::AttemptReport {
             retry_after: (after > 0)
                 .then(|| Duration::from_millis(after).try_into().ok())
                 .flatten(),
-            crashed: false,
+            ..v1::Failed::default()
         })
     };
     let outcome = match how {
@@ -133,6 +133,7 @@ pub(super) fn report(job: Id, fence: u64, how: How) -> v1::AttemptReport {
         }),
         How::Preempted => Outcome::Preempted(v1::Preempted {}),
         How::Cancelled | How::TimedOut | How::Crashed => Outcome::Cancelled(v1::AttemptCancelled {}),
+        How::Suspended => unreachable!("only the client library suspends jobs"),
     };
     v1::AttemptReport {
         job_id: job.to_string(),

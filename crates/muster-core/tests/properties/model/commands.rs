@@ -1,7 +1,7 @@
 //! Checks the state machine's reply to each command against the reference model, and applies the command to the model.
 
 use muster_core::{
-    Command, HistoryCommand, JobId, LEVEL_MAX, LogIndex, Name, Refusal, Reply, SECOND_RELEASE, SessionId,
+    Command, Feature, HistoryCommand, JobId, LEVEL_MAX, LogIndex, Name, Refusal, Reply, SECOND_RELEASE, SessionId,
     TenantSettings,
 };
 
@@ -293,6 +293,11 @@ impl Model {
                 if !job.steps.contains(&report.step.name) {
                     job.steps.push(report.step.name.clone());
                 }
+                if Feature::DurableFunctions.is_active_at(level) {
+                    // All generated steps have the same result.
+                    let sizes = job.steps.iter().map(|name| name.len() + report.step.result.len());
+                    job.step_bytes = sizes.sum::<usize>() as u64;
+                }
                 expect(*reply == Reply::Done, "Done", reply)
             }
             Command::Notes { said_at, notes } => self.notes(*said_at, notes, reply),
@@ -310,6 +315,7 @@ impl Model {
             | Command::Rollout(_)
             | Command::Debug(_)
             | Command::Settings(_)
+            | Command::Step(_)
             | Command::Operate(_)
             | Command::Batch(_)
             | Command::Event(_)

@@ -148,6 +148,7 @@ impl Model {
             cancel_until: 0,
             past: Vec::new(),
             steps: Vec::new(),
+            step_bytes: 0,
             leases: Vec::new(),
             returns: 0,
             cancel_asked: false,

@@ -119,6 +119,8 @@ pub struct Job {
     pub past: Vec<(LeaseId, How)>,
     /// The names of the steps whose results the job's attempts have saved.
     pub steps: Vec<Name>,
+    /// The size of the steps that have rows of their own, which counts towards the tenant's quota.
+    pub step_bytes: u64,
     /// Every lease that the job has had, with the holder's report if it was accepted.
     pub leases: Vec<(LeaseId, SessionId, Option<AcceptedReport>)>,
     /// The number of consecutive attempts that crashed, or were handed back or postponed. It is counted only from

@@ -36,7 +36,9 @@ impl Model {
     /// Returns the number of a tenant's live jobs and their size in bytes.
     fn quota_use(&self, tenant: TenantId) -> (u64, u64) {
         let live = self.jobs.iter().filter(|job| job.tenant == tenant && job.is_live());
-        live.fold((0, 0), |(jobs, all), job| (jobs + 1, all + bytes(&job.spec)))
+        live.fold((0, 0), |(jobs, all), job| {
+            (jobs + 1, all + bytes(&job.spec) + job.step_bytes)
+        })
     }
 
     /// Returns true if the quota would reject `spec` after `others` have been accepted.

@@ -63,6 +63,9 @@ impl Model {
             }
             AttemptOutcome::Cancelled if self.jobs[at].cancel_asked => (How::Cancelled, None),
             AttemptOutcome::Cancelled => (How::Failed, None),
+            AttemptOutcome::Suspended { .. } | AttemptOutcome::StepsFailed { .. } => {
+                return Err("the model does not cover durable functions".into());
+            }
         };
         let level = self.level;
         if let Some(last) = self.jobs[at].leases.last_mut() {
