@@ -8,7 +8,7 @@ import { capital, count, counted, number, priority } from './format';
 import { gather } from './gather';
 import { formatJson, jsonSource, textPayload, typedPayload } from './json';
 import { changed } from './live';
-import { Act, May } from './parts';
+import { Act, May, To } from './parts';
 import type { CallError } from './refusal';
 import { address, go, route } from './route';
 import type { CountHistoryResponse, DeadGroup, EndedJobs, Job } from './types';
@@ -298,12 +298,16 @@ export const deleteJobs = (jobs: Job[], then?: string): void =>
 const displayedJobs = (group: DeadGroup): EndedJobs => ({ group: group.id, endedBefore: new Date(Date.parse(group.lastAt ?? '') + 1).toISOString() });
 
 /** Revives the jobs of a group, many of them as fast as wanted. */
-const startGroupRedrive = (group: DeadGroup): Promise<boolean> | void =>
-  number(group.jobs) === 1 && group.lastJobId
+const startGroupRedrive = (group: DeadGroup, parent?: string): Promise<boolean> | void =>
+  number(group.jobs) === 1 && group.lastJobId && !parent
     ? redrive([{ id: group.lastJobId }])
     : ask({
         title: `Redrive ${counted(group.jobs, 'dead job')} of kind ${group.kind}?`,
-        text: 'Each job is enqueued again as a new job with a full set of attempts. Workflow steps are skipped; retry their workflow instead. The redrive continues if you close this page.',
+        text: parent ? (
+          <>Children that a parent’s step owns are skipped. Redrive their parents instead, such as <To page="job" query={{ id: parent }}>the parent of the newest job</To>. Detached children and other jobs are enqueued again.</>
+        ) : (
+          'Each job is enqueued again as a new job with a full set of attempts. Workflow steps are skipped; retry their workflow instead. The redrive continues if you close this page.'
+        ),
         button: 'Start redrive',
         fields: [
           { name: 'limit', least: 1, label: 'Maximum number of jobs', hint: 'Use a small number to test a fix on the newest jobs. Leave empty to redrive all jobs.' },
@@ -320,9 +324,7 @@ const startGroupRedrive = (group: DeadGroup): Promise<boolean> | void =>
       });
 
 /** Returns the workflow of a group's newest job, if the group has at most 1,000 jobs and all of them are workflow steps. */
-const workflowOfSteps = async (group: DeadGroup): Promise<string | undefined> => {
-  const filter = { ...displayedJobs(group), notRedriven: true };
-  const workflow = (await gather(filter, 1)).jobs[0]?.workflow;
+const workflowOfSteps = async (group: DeadGroup, filter: EndedJobs, workflow?: string): Promise<string | undefined> => {
   if (!workflow || number(group.jobs) > 1000) return undefined;
   const { jobs } = await gather(filter, 1000);
   return jobs.length >= number(group.jobs) && jobs.every((job) => job.workflow) ? workflow : undefined;
@@ -330,8 +332,10 @@ const workflowOfSteps = async (group: DeadGroup): Promise<string | undefined> =>
 
 /** Redrives a group, or links to a workflow if the redrive would skip every job. A failed check does not prevent the redrive. */
 export const redriveGroup = async (group: DeadGroup): Promise<boolean | void> => {
-  const workflow = await workflowOfSteps(group).catch(() => undefined);
-  if (!workflow) return startGroupRedrive(group);
+  const filter = { ...displayedJobs(group), notRedriven: true };
+  const newest = (await gather(filter, 1).catch(() => undefined))?.jobs[0];
+  const workflow = await workflowOfSteps(group, filter, newest?.workflow).catch(() => undefined);
+  if (!workflow) return startGroupRedrive(group, newest?.parentStep && newest.parent);
   ask({
     title: 'Nothing to redrive',
     text: 'This group contains only workflow steps, which run again when their workflow is retried. You can open the workflow of the newest step.',

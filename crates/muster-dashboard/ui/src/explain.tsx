@@ -9,6 +9,7 @@ import { useLive } from './live';
 import { JobLink, To, WorkerLink } from './parts';
 import { PausedBy } from './pauses';
 import { Remedy } from './rollout-status';
+import { stepsWait } from './steps';
 import type { Explanation, Job, LimitWait, Unroutable, WaitReason, WorkerMatch } from './types';
 
 export interface Sentence {
@@ -151,6 +152,7 @@ const sentence = (reason: WaitReason, told: Explanation): Sentence => {
       more: until && `If the event does not arrive, the job ${wait.runOnTimeout ? 'runs' : 'expires'} ${ago(until)}.`,
     };
   }
+  if (reason.steps) return stepsWait(reason.steps);
   if (reason.limit) return limit(reason.limit);
   if (!reason.noSlot) return { title: 'The dashboard cannot display the reason; run this command for details', more: <code>muster job explain {job.id}</code> };
   return {

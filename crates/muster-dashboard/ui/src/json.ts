@@ -67,3 +67,18 @@ export const typedPayload = (text: string | undefined, contentType = 'applicatio
   JSON.parse(text);
   return textPayload(text.match(TOKEN)?.join('') ?? '', contentType);
 };
+
+export const isEncrypted = (payload: Payload | undefined): boolean => payload?.contentType?.startsWith('application/vnd.muster.encrypted') ?? false;
+
+/** The number of bytes that a Base64 string encodes. */
+export const decodedSize = (data = ''): number => Math.floor((data.replace(/=+$/, '').length * 3) / 4);
+
+/** The text that a Base64 string encodes, or `undefined` if the bytes are not UTF-8. */
+export const decodeText = (data = ''): string | undefined => {
+  try {
+    const raw = Uint8Array.from(atob(data), (letter) => letter.charCodeAt(0));
+    return new TextDecoder('utf-8', { fatal: true }).decode(raw);
+  } catch {
+    return undefined;
+  }
+};

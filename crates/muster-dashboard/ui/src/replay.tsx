@@ -69,7 +69,7 @@ const BULK = {
     method: 'DeadJobService/StartRedrive',
     states: ENDED.filter((state) => state !== 'succeeded'),
     defaultState: 'JOB_STATE_DEAD',
-    effect: 'Each job is enqueued again as a new job with a full set of attempts. Jobs that were already redriven are not counted. Workflow steps are counted but skipped.',
+    effect: 'Each job is enqueued again as a new job with a full set of attempts. Jobs that were already redriven are not counted. Workflow steps, and children that a parent’s step owns, are counted but skipped.',
     progress: (): string => address('dead'),
   },
   Replay: {

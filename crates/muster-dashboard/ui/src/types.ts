@@ -12,7 +12,6 @@ export type Caller = GetCallerResponse;
 export type DeadGroups = ListDeadGroupsResponse;
 export type Explanation = ExplainJobResponse;
 export type JobPage = ListJobsResponse;
-export type JobStep = Step;
 export type LimitState = ExplainLimitResponse;
 export type Rate = RateLimit;
 export type Status = GetStatusResponse;
@@ -1321,6 +1320,10 @@ export type Job = {
   parent?: string;
   enqueuedBy?: string;
   checkpoint?: string;
+  timeline?: StepRecord[];
+  suspended?: boolean;
+  suspensions?: number;
+  parentStep?: string;
 };
 
 export type Progress = {
@@ -1336,6 +1339,34 @@ export type Step = {
   result?: string;
 };
 
+export type StepId = {
+  name?: string;
+  signalNumber?: number;
+};
+
+export type StepRecord = {
+  name?: string;
+  signalNumber?: number;
+  type?: StepType;
+  state?: StepState;
+  position?: number;
+  openedAt?: Timestamp;
+  completedAt?: Timestamp;
+  until?: Timestamp;
+  awaited?: boolean;
+  result?: string;
+  resultJson?: Value;
+  payload?: Payload;
+  error?: JobError;
+  messageId?: string;
+  event?: string;
+  eventKey?: string;
+  childId?: string;
+  childKind?: string;
+  childState?: JobState;
+  detached?: boolean;
+};
+
 export type Attempt = {
   number: number;
   fence?: string;
@@ -1347,6 +1378,7 @@ export type Attempt = {
   error?: JobError;
   log?: JobLog;
   build?: string;
+  suspended?: boolean;
 };
 
 export type JobLog = {
@@ -1437,6 +1469,7 @@ export type WaitReason = {
   uniqueKey?: UniqueKeyWait;
   parents?: ParentsWait;
   event?: EventMissing;
+  steps?: StepsWait;
 };
 
 export type NotDue = {
@@ -1467,6 +1500,12 @@ export type ParentsWait = {
 export type EventMissing = {
   wait: EventWait;
   until?: Timestamp;
+};
+
+export type StepsWait = {
+  remaining?: number;
+  pending?: number;
+  first?: StepRecord[];
 };
 
 export type WaitedJob = {
@@ -1661,10 +1700,24 @@ export type CancelGrace = {
 export type RedriveJobRequest = {
   id?: string;
   newId?: string;
+  fromStep?: string;
 };
 
 export type RedriveJobResponse = {
   job?: Enqueued;
+};
+
+export type SignalJobRequest = {
+  id?: string;
+  name?: string;
+  payload?: Payload;
+  signalId?: string;
+};
+
+export type SignalJobResponse = {
+  jobId?: string;
+  signalNumber?: number;
+  existed?: boolean;
 };
 
 export type WaitJobRequest = {
@@ -1732,6 +1785,10 @@ export type UniqueUntil = "UNIQUE_UNTIL_UNSPECIFIED" | "UNIQUE_UNTIL_FINISHED" |
 export type OnConflict = "ON_CONFLICT_UNSPECIFIED" | "ON_CONFLICT_REJECT" | "ON_CONFLICT_RETURN_EXISTING" | "ON_CONFLICT_REPLACE" | "ON_CONFLICT_DEBOUNCE" | "ON_CONFLICT_SUPERSEDE";
 
 export type JobOrigin = "JOB_ORIGIN_UNSPECIFIED" | "JOB_ORIGIN_API" | "JOB_ORIGIN_REDRIVE" | "JOB_ORIGIN_CANCEL" | "JOB_ORIGIN_SCHEDULE" | "JOB_ORIGIN_PARENT" | "JOB_ORIGIN_CALLBACK" | "JOB_ORIGIN_EVENT" | "JOB_ORIGIN_REPLAY" | "JOB_ORIGIN_ALERT";
+
+export type StepType = "STEP_TYPE_UNSPECIFIED" | "STEP_TYPE_FUNCTION" | "STEP_TYPE_TIMER" | "STEP_TYPE_EVENT" | "STEP_TYPE_CHILD" | "STEP_TYPE_SIGNAL";
+
+export type StepState = "STEP_STATE_UNSPECIFIED" | "STEP_STATE_PENDING" | "STEP_STATE_SUCCEEDED" | "STEP_STATE_FAILED" | "STEP_STATE_TIMED_OUT";
 
 export type AttemptEnd = "ATTEMPT_END_UNSPECIFIED" | "ATTEMPT_END_SUCCEEDED" | "ATTEMPT_END_FAILED" | "ATTEMPT_END_TIMED_OUT" | "ATTEMPT_END_CRASHED" | "ATTEMPT_END_HANDED_BACK" | "ATTEMPT_END_SNOOZED" | "ATTEMPT_END_THROTTLED" | "ATTEMPT_END_CANCELLED" | "ATTEMPT_END_GRACE_OVER" | "ATTEMPT_END_WORKER_LEFT";
 
@@ -2445,6 +2502,7 @@ export type AttemptReport = {
   snoozed?: Snoozed;
   cancelled?: AttemptCancelled;
   throttled?: Throttled;
+  suspended?: Suspended;
 };
 
 export type Succeeded = {
@@ -2458,6 +2516,12 @@ export type Failed = {
   notRetryable?: boolean;
   retryAfter?: Duration;
   crashed?: boolean;
+  failedSteps?: string[];
+};
+
+export type Suspended = {
+  steps?: StepId[];
+  count?: number;
 };
 
 export type Preempted = {
@@ -2523,6 +2587,7 @@ export type LeasedJob = {
   event?: ReceivedEvent;
   suspect?: boolean;
   isolation?: Isolation;
+  timeline?: StepRecord[];
 };
 
 export type ReportAck = {
@@ -2569,9 +2634,51 @@ export type KeepStepRequest = {
   jobId?: string;
   fence?: string;
   step?: Step;
+  error?: JobError;
 };
 
 export type KeepStepResponse = {
+};
+
+export type OpenStepsRequest = {
+  jobId?: string;
+  fence?: string;
+  steps?: NewStep[];
+  afterPosition?: number;
+};
+
+export type NewStep = {
+  name?: string;
+  timer?: TimerStep;
+  event?: EventStep;
+  child?: ChildStep;
+  signal?: SignalStep;
+};
+
+export type TimerStep = {
+  delay?: Duration;
+  at?: Timestamp;
+};
+
+export type EventStep = {
+  name?: string;
+  key?: string;
+  timeout?: Duration;
+  onlyNew?: boolean;
+};
+
+export type ChildStep = {
+  job?: JobSpec;
+  detach?: boolean;
+};
+
+export type SignalStep = {
+  number?: number;
+  timeout?: Duration;
+};
+
+export type OpenStepsResponse = {
+  steps?: StepRecord[];
 };
 
 export type ConfirmStartRequest = {

@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Page } from 'playwright-core';
-import type { EventRule, Job, JobPage, Limit, Redrive, Tenant } from '../src/types';
-import { launch, open, visit } from './chromium';
+import type { EventRule, Job, JobPage, Limit, NewStep, Redrive, Tenant } from '../src/types';
+import { barriers, launch, open, visit } from './chromium';
 import { start } from './cluster';
 
 const cluster = await start(process.argv[2] ?? 'muster', { unused: (_, response) => response.end() });
@@ -343,4 +343,112 @@ scenario('the page of a worker shows its current and abandoned attempts', async 
 scenario('the page of a disconnected worker says so', async (page) => {
   await visit(page, `${cluster.url}/worker?name=departed`);
   await page.getByText('This worker is not connected').waitFor();
+});
+
+const getJob = async (id: string): Promise<Job> => (await call<{ job: Job }>('JobService/GetJob', { id })).job;
+const stepRow = (page: Page, name: string) => page.locator('.steps li').filter({ has: page.locator('b').getByText(name, { exact: true }) });
+const keepStep = (lease: object, name: string, result: string) => call('WorkerService/KeepStep', { ...lease, step: { name, result: Buffer.from(result).toString('base64') } });
+
+/** Opens waits for a leased job, and suspends it until `count` of them have completed, or all of them. */
+const suspend = async (lease: object, steps: NewStep[], count = 0): Promise<void> => {
+  await call('WorkerService/OpenSteps', { ...lease, steps });
+  const awaited = steps.map(({ name, signal }) => ({ name, signalNumber: signal?.number }));
+  await call('WorkerService/ReportAttempt', { report: { ...lease, suspended: { steps: awaited, count } } });
+};
+
+scenario('a durable function shows its steps as text, and what it waits for', async (page) => {
+  const id = await enqueue({ kind: 'fulfil' });
+  const lease = await fetchJob('fulfil');
+  await keepStep(lease, '<i>ask</i>', '<img src=x>');
+  await suspend(lease, [
+    { name: 'pack', child: { job: { kind: 'pack' } } },
+    { name: 'shipped', event: { name: 'order.shipped', key: '7', timeout: '86400s' } },
+    { name: 'approval', signal: { number: 1 } },
+  ]);
+  await visit(page, `${cluster.url}/job?id=${id}`);
+  assert.match(await page.locator('h1').innerText(), /suspended/);
+  assert.match(await page.locator('.why').innerText(), /waiting for 3 steps[^]*shipped: Event order.shipped with key 7, times out in/);
+  assert.equal(await page.locator('main .warn').count(), 0);
+  assert.match(await stepRow(page, '<i>ask</i>').innerText(), /<img src=x>/);
+  assert.match(await card(page, 'Timeline').innerText(), /Suspended to wait for steps/);
+  assert.equal(await page.getByRole('button', { name: 'Run now' }).count(), 0);
+  assert.deepEqual(await barriers(page), []);
+
+  // The page follows a step that completes while the job stays suspended.
+  await call('WorkerService/ReportAttempt', { report: { ...(await fetchJob('pack')), succeeded: { resultJson: { boxes: 2 } } } });
+  await stepRow(page, 'pack').getByText('{"boxes":2}').waitFor();
+  await stepRow(page, 'pack').getByRole('link').click();
+  await card(page, 'Details').getByText('step pack').getByRole('link', { name: id }).waitFor();
+});
+
+scenario('a durable function gets one signal, as typed, if the form is submitted twice', async (page) => {
+  const id = await enqueue({ kind: 'approve' });
+  await suspend(await fetchJob('approve'), [{ name: 'approval', signal: { number: 1 } }]);
+  await visit(page, `${cluster.url}/job?id=${id}`);
+  await click(page, 'Send signal');
+  await page.getByLabel('Payload').fill('{');
+  await click(page, 'Send');
+  assert.match(await notice(page), /not valid JSON/);
+  const typed = '{"b": 12345678901234567890, "1": 1.50}';
+  await page.getByLabel('Payload').fill(typed);
+  await page.route('**/SignalJob', async (route) => {
+    await route.fetch();
+    await route.fulfill({ status: 500, json: { code: 'internal', message: 'response lost' } });
+  }, { times: 1 });
+  await click(page, 'Send');
+  await page.getByText('response lost').waitFor();
+  await click(page, 'Send');
+  await page.getByText('Signal sent.').waitFor();
+  await stepRow(page, 'approval').getByText(typed).waitFor();
+  assert.deepEqual((await getJob(id)).timeline?.map((step) => [step.name, step.state]), [['approval', 'STEP_STATE_SUCCEEDED']]);
+});
+
+scenario('a durable function offers no actions to a caller who can only read', async (page) => {
+  const id = await enqueue({ kind: 'watched' });
+  await suspend(await fetchJob('watched'), [{ name: 'nap', timer: { delay: '3600s' } }]);
+  await page.route('**/GetCaller', (route) => route.fulfill({ json: { tenant: 'default', rights: ['RIGHT_FIND', 'RIGHT_READ'] } }));
+  await visit(page, `${cluster.url}/job?id=${id}`);
+  await stepRow(page, 'nap').waitFor();
+  assert.deepEqual(await page.locator('main button').allInnerTexts(), []);
+});
+
+scenario('running a durable function now completes only the timer that was confirmed', async (page) => {
+  const id = await enqueue({ kind: 'sleeper' });
+  await suspend(await fetchJob('sleeper'), [{ name: 'first', timer: { delay: '3600s' } }, { name: 'second', timer: { delay: '7200s' } }]);
+  await visit(page, `${cluster.url}/job?id=${id}`);
+  await click(page, 'Run now');
+  await call('JobService/RunJobsNow', { ids: [id] });
+  await click(page, 'Complete timer');
+  assert.match(await notice(page), /no longer waiting for this timer/);
+  assert.equal((await getJob(id)).suspended, true);
+  await visit(page, `${cluster.url}/job?id=${id}`);
+  await click(page, 'Run now');
+  await click(page, 'Complete timer');
+  await page.locator('h1').getByText('available').waitFor();
+});
+
+scenario('a durable function with 1,000 steps can be filtered and redriven from a step', async (page) => {
+  const id = await enqueue({ kind: 'long' });
+  await suspend(await fetchJob('long'), Array.from({ length: 1000 }, (_, index) => ({ name: `nap-${index}`, timer: { delay: '3600s' } })));
+  await call('JobService/CancelJob', { id });
+  await visit(page, `${cluster.url}/job?id=${id}`);
+  assert.equal(await page.locator('.steps li').count(), 100);
+  await page.getByLabel('Filter by name').fill('nap-900');
+  assert.deepEqual(await barriers(page), []);
+  await click(page, 'Redrive from here: nap-900');
+  await click(page, 'Redrive from this step');
+  assert.match(await notice(page), /^Job redriven/);
+  const redriven = await getJob(new URL(page.url()).searchParams.get('id') ?? '');
+  assert.deepEqual([redriven.redrivenFrom, redriven.timeline?.length], [id, 900]);
+});
+
+scenario('the dead child of a durable function leads to its parent', async (page) => {
+  const id = await enqueue({ kind: 'caller' });
+  await suspend(await fetchJob('caller'), [{ name: 'charge', child: { job: { kind: 'callee', maxAttempts: 1 } } }]);
+  await failJob('callee');
+  await visit(page, `${cluster.url}/dead`);
+  await clickInRow(page, 'callee', 'Redrive');
+  await page.getByRole('link', { name: 'the parent of the newest job' }).click();
+  await page.locator('h1').getByText(id).waitFor();
+  assert.match(await stepRow(page, 'charge').innerText(), /dead[^]*broken/);
 });

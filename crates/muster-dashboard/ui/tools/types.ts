@@ -13,7 +13,6 @@ const ALIASES: Record<string, string> = {
   DeadGroups: 'ListDeadGroupsResponse',
   Explanation: 'ExplainJobResponse',
   JobPage: 'ListJobsResponse',
-  JobStep: 'Step',
   LimitState: 'ExplainLimitResponse',
   Rate: 'RateLimit',
   Status: 'GetStatusResponse',

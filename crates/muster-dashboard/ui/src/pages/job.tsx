@@ -7,13 +7,15 @@ import { follow, may, read } from '../api';
 import { debugJob, isInDebugMode } from '../debug';
 import { outlook, reasons, type Sentence } from '../explain';
 import { ago, backoff, between, bytes, capital, clock, count, counted, early, ended, failure, far, millis, pairs, part, percent, plain, priority, revivable, span } from '../format';
-import { formatJson } from '../json';
+import { decodedSize, decodeText, formatJson, isEncrypted } from '../json';
 import { changes, useLive } from '../live';
 import { Act, Bar, Card, Empty, type Fact, Facts, JobLink, Pill, Problem, State, Title, To, toneOf, WorkerLink } from '../parts';
 import type { CallError } from '../refusal';
 import { replayJobs } from '../replay';
 import { address, param, tenant } from '../route';
-import type { Attempt, Explanation, Job, JobStep, Payload, Progress, Unique } from '../types';
+import { completeTimer, nextTimer, sendSignal } from '../step-actions';
+import { Steps } from '../steps';
+import type { Attempt, Explanation, Job, Payload, Progress, Unique } from '../types';
 
 /** Longest text that is shown unasked. */
 const TEXT_MAX = 20_000;
@@ -79,6 +81,7 @@ const origin = (job: Job): ComponentChildren => {
   if (job.origin === 'JOB_ORIGIN_ALERT') return <>As the notification of <To page="alerts">an alert rule</To></>;
   if (job.redrivenFrom) return <>Redrive of <JobLink id={job.redrivenFrom} />.</>;
   if (job.cancelledParent) return <>Enqueued because <JobLink id={job.cancelledParent} /> was cancelled.</>;
+  if (job.parent && job.parentStep) return <>By the step {job.parentStep} of <JobLink id={job.parent} /></>;
   if (job.parent) return <>By the handler of <JobLink id={job.parent} /></>;
   if (job.origin === 'JOB_ORIGIN_CALLBACK') return <>As the callback of <To page="batch" query={{ id: job.metadata?.['muster-batch'] }}>a batch</To></>;
   if (job.origin === 'JOB_ORIGIN_EVENT') return <>By the rule <To page="events">{job.metadata?.['muster-rule']}</To>, for the event {job.metadata?.['muster-event']}</>;
@@ -87,7 +90,7 @@ const origin = (job: Job): ComponentChildren => {
   return job.idempotencyKey && <>With the idempotency key {job.idempotencyKey}</>;
 };
 
-export const ENDS: Record<string, [string, string]> = {
+const ENDS: Record<string, [string, string]> = {
   ATTEMPT_END_SUCCEEDED: ['good', 'Succeeded'],
   ATTEMPT_END_FAILED: ['warn', 'Failed'],
   ATTEMPT_END_TIMED_OUT: ['warn', 'Timed out'],
@@ -100,8 +103,12 @@ export const ENDS: Record<string, [string, string]> = {
   ATTEMPT_END_WORKER_LEFT: ['warn', 'The lease ended without a report from the worker'],
 };
 
+/** The tone and description of a finished attempt's outcome. */
+export const outcome = ({ end, suspended }: Attempt): [string, string] =>
+  suspended ? ['calm', 'Suspended to wait for steps'] : (ENDS[end ?? ''] ?? ['calm', 'Finished']);
+
 const attempt = (one: Attempt): Event => {
-  const [tone, how] = one.endedAt ? (ENDS[one.end ?? ''] ?? ['calm', 'Finished']) : ['run', 'Running'];
+  const [tone, how] = one.endedAt ? outcome(one) : ['run', 'Running'];
   const error = failure(one.error);
   const took = between(one.startedAt, one.endedAt);
   return {
@@ -119,6 +126,13 @@ const CANCELS: Record<string, string> = {
   CANCEL_OUTCOME_UNKNOWN: 'The worker did not report the outcome of the last attempt, so its side effects may or may not have occurred.',
 };
 
+/** How to run a dead job again. */
+const remedy = (job: Job): ComponentChildren => {
+  if (job.workflow) return 'A workflow step cannot be redriven. The workflow’s page shows whether it can be retried.';
+  if (!job.parent || !job.parentStep) return 'To run the job again, redrive it.';
+  return <>If this failure also killed <To page="job" query={{ id: job.parent }}>the parent job</To>, redrive the parent, which starts this child again.</>;
+};
+
 const end = (job: Job): Event => {
   // What ended it may be no attempt's doing: a deadline, or a parent that failed.
   const cause = failure(job.error) !== failure(job.attemptHistory?.at(-1)?.error) && failure(job.error);
@@ -134,7 +148,7 @@ const end = (job: Job): Event => {
         {CANCELS[job.cancelOutcome ?? '']}
         {job.onCancel && job.state === 'JOB_STATE_CANCELLED' && <> The cancellation enqueued <JobLink id={job.onCancel} />.</>}
         {job.redrivenAs && <> Redriven as <JobLink id={job.redrivenAs} />.</>}
-        {job.state === 'JOB_STATE_DEAD' && !job.redrivenAs && (job.workflow ? 'A workflow step cannot be redriven. The workflow’s page shows whether it can be retried.' : 'To run the job again, redrive it.')}
+        {job.state === 'JOB_STATE_DEAD' && !job.redrivenAs && remedy(job)}
       </>
     ),
   };
@@ -208,29 +222,16 @@ const Far = ({ job, progress }: { job: Job; progress: Progress }) => {
   );
 };
 
-/** What its handler has done and is not to do again. */
-const Done = ({ steps }: { steps: JobStep[] }) => (
-  <Card title="Completed steps" note="Retries skip these steps">
-    <dl>
-      {steps.map((step) => (
-        <div key={step.name}>
-          <dt>{step.name}</dt>
-          <dd>{step.result ? <code class="text">{(decoded(step.result) ?? `${bytes(size(step.result))} of binary data`).slice(0, 500)}</code> : 'done'}</dd>
-        </div>
-      ))}
-    </dl>
-  </Card>
-);
-
 /** Why it does not run now, asked while it waits. */
 const Now = ({ job }: { job: Job }) => {
   const told = useLive(`explain ${job.id} ${job.state}`, () => read<Explanation>('JobService/ExplainJob', { id: job.id }));
   if (!told.value) return <Card>{told.error ? <Problem error={told.error} /> : <div class="state loading">Loading…</div>}</Card>;
   const found = reasons(told.value);
-  const tone = job.state === 'JOB_STATE_RUNNING' ? 'run' : 'warn';
+  const isHealthy = job.state === 'JOB_STATE_RUNNING' || job.suspended;
+  const tone = isHealthy ? 'run' : 'warn';
   const next = outlook(told.value);
   return (
-    <Card title={job.state === 'JOB_STATE_RUNNING' ? 'Status' : 'Why this job is waiting'} note="Live">
+    <Card title={isHealthy ? 'Status' : 'Why this job is waiting'} note="Live">
       <div class="why">
         {found.map((reason, at) => (
           <div key={at} class={at ? 'also' : tone}>
@@ -249,10 +250,10 @@ const Now = ({ job }: { job: Job }) => {
 
 const Content = ({ title, json, data, kind }: { title: string; json?: unknown; data?: string; kind?: string }) => {
   const [whole, setWhole] = useState(false);
-  const text = json !== undefined ? formatJson(json) : decoded(data);
+  const text = json !== undefined ? formatJson(json) : decodeText(data);
   const shown = text ?? 'Binary data cannot be displayed.';
   return (
-    <Card title={title} note={json !== undefined ? 'JSON' : `${kind || 'bytes'} · ${bytes(size(data))}`}>
+    <Card title={title} note={json !== undefined ? 'JSON' : `${kind || 'bytes'} · ${bytes(decodedSize(data))}`}>
       <pre tabIndex={0}>{whole ? shown : shown.slice(0, TEXT_MAX)}</pre>
       {shown.length > TEXT_MAX && !whole && (
         <div class="foot">
@@ -267,23 +268,11 @@ const Content = ({ title, json, data, kind }: { title: string; json?: unknown; d
 
 /** The payload, or why it cannot be read here. */
 const Carried = ({ name, payload: { json, data, contentType, encoding, storedBytes } }: { name: string; payload: Payload }) => {
-  const hidden = (title: string, why: string) => <Card title={name} note={bytes(storedBytes ?? size(data))}><Empty title={title}>{why}</Empty></Card>;
-  if (contentType?.startsWith('application/vnd.muster.encrypted')) return hidden('Encrypted', 'Only clients that have the encryption key can read this payload.');
+  const hidden = (title: string, why: string) => <Card title={name} note={bytes(storedBytes ?? decodedSize(data))}><Empty title={title}>{why}</Empty></Card>;
+  if (isEncrypted({ contentType })) return hidden('Encrypted', 'Only clients that have the encryption key can read this payload.');
   if (encoding) return hidden('Compressed', 'The dashboard cannot display compressed payloads.');
   if (json !== undefined || data) return <Content title={name} json={json} data={data} kind={contentType} />;
   return storedBytes ? hidden('Payload unavailable', 'The payload is in the object store, which is not responding.') : null;
-};
-
-const size = (data = ''): number => Math.floor((data.replace(/=+$/, '').length * 3) / 4);
-
-/** The text that the bytes are, if they are one. */
-const decoded = (data = ''): string | undefined => {
-  try {
-    const raw = Uint8Array.from(atob(data), (letter) => letter.charCodeAt(0));
-    return new TextDecoder('utf-8', { fatal: true }).decode(raw);
-  } catch {
-    return undefined;
-  }
 };
 
 const unique = ({ key, until, holdFor, onConflict }: Unique): string => {
@@ -307,10 +296,12 @@ const facts = (job: Job): Fact[] => [
   ['Queue', <To page="queue" query={{ name: job.queue }}>{job.queue}</To>],
   ['Tenant', job.tenant],
   ['Enqueued by', job.enqueuedBy],
+  ['Parent job', job.parent && job.parentStep && <><JobLink id={job.parent} />, step {job.parentStep}</>],
   ['Batch', job.batch && <To page="batch" query={{ id: job.batch }} class="id">{job.batch}</To>],
   ['Event', job.waitFor && [job.waitFor.name, job.waitFor.key].filter(Boolean).join(' with key ')],
   ['Priority', priority(job.priority)],
   ['Attempts', `${count(job.attempts)} of ${count(job.maxAttempts)}`],
+  ['Suspensions', job.suspensions && count(job.suspensions)],
   ['Worker crashes', job.crashes && `${count(job.crashes)} of ${count(job.maxCrashes)}`],
   ['Requeued without a result', job.returns && `${counted(job.returns, 'time')} in a row`],
   ['Retry backoff', job.backoff && backoff(job.backoff)],
@@ -363,6 +354,8 @@ export const JobPage = () => {
             {live && may('OPERATE') && <button type="button" onClick={() => prioritise([job], priority(job.priority))}>Change priority</button>}
             {live && may('OPERATE') && !isInDebugMode(job) && <button type="button" onClick={() => debugJob(job)}>Debug</button>}
             {live && may('CANCEL') && !job.cancelAsked && <button type="button" onClick={() => cancelJobs([job])}>Cancel</button>}
+            {live && may('ENQUEUE') && <button type="button" onClick={() => sendSignal(job)}>Send signal</button>}
+            {nextTimer(job) && may('OPERATE') && <button type="button" onClick={() => completeTimer(job)}>Run now</button>}
             {early(job) && may('OPERATE') && <button type="button" class="first" onClick={() => runJobsNow([job])}>Run now</button>}
             {!live && may('OPERATE') && <button type="button" onClick={() => deleteJobs([job], address('jobs'))}>Delete</button>}
             {!live && may('ENQUEUE') && <button type="button" onClick={() => enqueue(job)}>Enqueue a copy</button>}
@@ -375,16 +368,16 @@ export const JobPage = () => {
           </>
         }
       >
-        {job.kind} <State of={job.state} /> {isInDebugMode(job) && <Pill tone="run">debug mode</Pill>} <span class="id">{job.id}</span>
+        {job.kind} <State of={job.suspended ? 'suspended' : job.state} /> {isInDebugMode(job) && <Pill tone="run">debug mode</Pill>} <span class="id">{job.id}</span>
       </Title>
       {error && <p class="aside warn" role="alert">Could not refresh: {error.message}</p>}
       <div class="two">
         <div class="column">
           {live && <Now job={job} />}
+          <Steps job={job} />
           <Card title="Timeline" note={`Enqueued ${ago(job.enqueuedAt)}`}>
             <Story events={story(job)} />
           </Card>
-          {job.steps && <Done steps={job.steps} />}
           {job.checkpoint && <Content title="Checkpoint" data={job.checkpoint} />}
           {(job.resultJson !== undefined || job.result) && <Content title="Result" json={job.resultJson} data={job.result} />}
         </div>

@@ -41,7 +41,7 @@ export const COLUMNS: Column<Job>[] = [
       </>
     ),
   },
-  { head: 'State', cell: (job) => <><State of={job.state} /> {job.suspectedStuck && <Pill tone="warn">slow</Pill>}</> },
+  { head: 'State', cell: (job) => <><State of={job.suspended ? 'suspended' : job.state} /> {job.suspectedStuck && <Pill tone="warn">slow</Pill>}</> },
   { head: 'Queue', cell: (job) => <>{job.queue} {priority(job.priority) !== 'normal' && <span class="faint">{priority(job.priority)}</span>}</>, wide: true },
   { head: 'Attempts', cell: (job) => count(job.attempts), n: true, wide: true },
   { head: 'Error or progress', cell: (job) => <span class="cut" title={news(job)}>{news(job)}</span>, wide: true },

@@ -6,7 +6,7 @@ import { useLive } from '../live';
 import { Card, type Column, Empty, Facts, JobLink, Pill, Shown, Table, Title, To, WorkerLink } from '../parts';
 import { param } from '../route';
 import type { AbandonedAttempt, GetWorkerResponse, Worker, WorkerAttempt } from '../types';
-import { ENDS } from './job';
+import { outcome } from './job';
 import { Names } from './workers';
 
 /** Finds the worker by its session, or else by its name and node, because a worker gets a new session when it reconnects. */
@@ -29,7 +29,7 @@ const CURRENT: Column<WorkerAttempt>[] = [
 const RECENT: Column<WorkerAttempt>[] = [
   ...CURRENT,
   { head: 'Duration', cell: ({ attempt }) => between(attempt.startedAt, attempt.endedAt), n: true, wide: true },
-  { head: 'Outcome', cell: ({ attempt }) => <>{ENDS[attempt.end ?? '']?.[1] ?? 'Finished'}<span class="line faint cut">{failure(attempt.error)}</span></> },
+  { head: 'Outcome', cell: ({ attempt }) => <>{outcome(attempt)[1]}<span class="line faint cut">{failure(attempt.error)}</span></> },
 ];
 
 const ABANDONED: Column<AbandonedAttempt>[] = [
