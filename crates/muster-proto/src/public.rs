@@ -1165,6 +1165,14 @@ pub struct Job {
     pub enqueued_by: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "141")]
     pub checkpoint: ::prost::bytes::Bytes,
+    #[prost(message, repeated, tag = "150")]
+    pub timeline: ::prost::alloc::vec::Vec<StepRecord>,
+    #[prost(bool, tag = "151")]
+    pub suspended: bool,
+    #[prost(uint32, tag = "152")]
+    pub suspensions: u32,
+    #[prost(string, tag = "153")]
+    pub parent_step: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Progress {
@@ -1185,6 +1193,56 @@ pub struct Step {
     pub name: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "2")]
     pub result: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StepId {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub signal_number: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StepRecord {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub signal_number: u32,
+    #[prost(enumeration = "StepType", tag = "3")]
+    pub r#type: i32,
+    #[prost(enumeration = "StepState", tag = "4")]
+    pub state: i32,
+    #[prost(uint32, tag = "5")]
+    pub position: u32,
+    #[prost(message, optional, tag = "6")]
+    pub opened_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "7")]
+    pub completed_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "8")]
+    pub until: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(bool, tag = "9")]
+    pub awaited: bool,
+    #[prost(bytes = "bytes", tag = "10")]
+    pub result: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "11")]
+    pub result_json: ::core::option::Option<::prost_types::Value>,
+    #[prost(message, optional, tag = "12")]
+    pub payload: ::core::option::Option<Payload>,
+    #[prost(message, optional, tag = "13")]
+    pub error: ::core::option::Option<JobError>,
+    #[prost(string, tag = "14")]
+    pub message_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "15")]
+    pub event: ::prost::alloc::string::String,
+    #[prost(string, tag = "16")]
+    pub event_key: ::prost::alloc::string::String,
+    #[prost(string, tag = "17")]
+    pub child_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "18")]
+    pub child_kind: ::prost::alloc::string::String,
+    #[prost(enumeration = "JobState", tag = "19")]
+    pub child_state: i32,
+    #[prost(bool, tag = "20")]
+    pub detached: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Attempt {
@@ -1208,6 +1266,8 @@ pub struct Attempt {
     pub log: ::core::option::Option<JobLog>,
     #[prost(string, tag = "140")]
     pub build: ::prost::alloc::string::String,
+    #[prost(bool, tag = "150")]
+    pub suspended: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobLog {
@@ -1378,7 +1438,7 @@ pub struct Backlog {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WaitReason {
-    #[prost(oneof = "wait_reason::Reason", tags = "1, 2, 3, 4, 5, 6, 7, 80, 90")]
+    #[prost(oneof = "wait_reason::Reason", tags = "1, 2, 3, 4, 5, 6, 7, 80, 90, 150")]
     pub reason: ::core::option::Option<wait_reason::Reason>,
 }
 /// Nested message and enum types in `WaitReason`.
@@ -1403,6 +1463,8 @@ pub mod wait_reason {
         Parents(super::ParentsWait),
         #[prost(message, tag = "90")]
         Event(super::EventMissing),
+        #[prost(message, tag = "150")]
+        Steps(super::StepsWait),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1449,6 +1511,15 @@ pub struct EventMissing {
     pub wait: ::core::option::Option<EventWait>,
     #[prost(message, optional, tag = "2")]
     pub until: ::core::option::Option<::prost_types::Timestamp>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StepsWait {
+    #[prost(uint32, tag = "1")]
+    pub remaining: u32,
+    #[prost(uint32, tag = "2")]
+    pub pending: u32,
+    #[prost(message, repeated, tag = "3")]
+    pub first: ::prost::alloc::vec::Vec<StepRecord>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WaitedJob {
@@ -1800,11 +1871,33 @@ pub struct RedriveJobRequest {
     pub id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub new_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub from_step: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RedriveJobResponse {
     #[prost(message, optional, tag = "1")]
     pub job: ::core::option::Option<Enqueued>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SignalJobRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub payload: ::core::option::Option<Payload>,
+    #[prost(string, tag = "4")]
+    pub signal_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignalJobResponse {
+    #[prost(string, tag = "1")]
+    pub job_id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub signal_number: u32,
+    #[prost(bool, tag = "3")]
+    pub existed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WaitJobRequest {
@@ -2133,6 +2226,79 @@ impl JobOrigin {
             "JOB_ORIGIN_EVENT" => Some(Self::Event),
             "JOB_ORIGIN_REPLAY" => Some(Self::Replay),
             "JOB_ORIGIN_ALERT" => Some(Self::Alert),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum StepType {
+    Unspecified = 0,
+    Function = 1,
+    Timer = 2,
+    Event = 3,
+    Child = 4,
+    Signal = 5,
+}
+impl StepType {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STEP_TYPE_UNSPECIFIED",
+            Self::Function => "STEP_TYPE_FUNCTION",
+            Self::Timer => "STEP_TYPE_TIMER",
+            Self::Event => "STEP_TYPE_EVENT",
+            Self::Child => "STEP_TYPE_CHILD",
+            Self::Signal => "STEP_TYPE_SIGNAL",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STEP_TYPE_UNSPECIFIED" => Some(Self::Unspecified),
+            "STEP_TYPE_FUNCTION" => Some(Self::Function),
+            "STEP_TYPE_TIMER" => Some(Self::Timer),
+            "STEP_TYPE_EVENT" => Some(Self::Event),
+            "STEP_TYPE_CHILD" => Some(Self::Child),
+            "STEP_TYPE_SIGNAL" => Some(Self::Signal),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum StepState {
+    Unspecified = 0,
+    Pending = 1,
+    Succeeded = 2,
+    Failed = 3,
+    TimedOut = 4,
+}
+impl StepState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STEP_STATE_UNSPECIFIED",
+            Self::Pending => "STEP_STATE_PENDING",
+            Self::Succeeded => "STEP_STATE_SUCCEEDED",
+            Self::Failed => "STEP_STATE_FAILED",
+            Self::TimedOut => "STEP_STATE_TIMED_OUT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STEP_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "STEP_STATE_PENDING" => Some(Self::Pending),
+            "STEP_STATE_SUCCEEDED" => Some(Self::Succeeded),
+            "STEP_STATE_FAILED" => Some(Self::Failed),
+            "STEP_STATE_TIMED_OUT" => Some(Self::TimedOut),
             _ => None,
         }
     }
@@ -2637,6 +2803,30 @@ pub mod job_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("muster.v1.JobService", "RedriveJob"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn signal_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SignalJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SignalJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.JobService/SignalJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.JobService", "SignalJob"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn run_jobs_now(
@@ -10121,7 +10311,7 @@ pub struct AttemptReport {
     pub job_id: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub fence: u64,
-    #[prost(oneof = "attempt_report::Outcome", tags = "3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "attempt_report::Outcome", tags = "3, 4, 5, 6, 7, 8, 9")]
     pub outcome: ::core::option::Option<attempt_report::Outcome>,
 }
 /// Nested message and enum types in `AttemptReport`.
@@ -10140,6 +10330,8 @@ pub mod attempt_report {
         Cancelled(super::AttemptCancelled),
         #[prost(message, tag = "8")]
         Throttled(super::Throttled),
+        #[prost(message, tag = "9")]
+        Suspended(super::Suspended),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -10161,6 +10353,15 @@ pub struct Failed {
     pub retry_after: ::core::option::Option<::prost_types::Duration>,
     #[prost(bool, tag = "4")]
     pub crashed: bool,
+    #[prost(string, repeated, tag = "5")]
+    pub failed_steps: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Suspended {
+    #[prost(message, repeated, tag = "1")]
+    pub steps: ::prost::alloc::vec::Vec<StepId>,
+    #[prost(uint32, tag = "2")]
+    pub count: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Preempted {}
@@ -10276,6 +10477,8 @@ pub struct LeasedJob {
     pub suspect: bool,
     #[prost(enumeration = "Isolation", tag = "93")]
     pub isolation: i32,
+    #[prost(message, repeated, tag = "150")]
+    pub timeline: ::prost::alloc::vec::Vec<StepRecord>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportAck {
@@ -10426,9 +10629,80 @@ pub struct KeepStepRequest {
     pub fence: u64,
     #[prost(message, optional, tag = "3")]
     pub step: ::core::option::Option<Step>,
+    #[prost(message, optional, tag = "4")]
+    pub error: ::core::option::Option<JobError>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeepStepResponse {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OpenStepsRequest {
+    #[prost(string, tag = "1")]
+    pub job_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub fence: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub steps: ::prost::alloc::vec::Vec<NewStep>,
+    #[prost(uint32, tag = "4")]
+    pub after_position: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NewStep {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(oneof = "new_step::Wait", tags = "2, 3, 4, 5")]
+    pub wait: ::core::option::Option<new_step::Wait>,
+}
+/// Nested message and enum types in `NewStep`.
+pub mod new_step {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Wait {
+        #[prost(message, tag = "2")]
+        Timer(super::TimerStep),
+        #[prost(message, tag = "3")]
+        Event(super::EventStep),
+        #[prost(message, tag = "4")]
+        Child(super::ChildStep),
+        #[prost(message, tag = "5")]
+        Signal(super::SignalStep),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TimerStep {
+    #[prost(message, optional, tag = "1")]
+    pub delay: ::core::option::Option<::prost_types::Duration>,
+    #[prost(message, optional, tag = "2")]
+    pub at: ::core::option::Option<::prost_types::Timestamp>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EventStep {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub timeout: ::core::option::Option<::prost_types::Duration>,
+    #[prost(bool, tag = "4")]
+    pub only_new: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChildStep {
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<JobSpec>,
+    #[prost(bool, tag = "2")]
+    pub detach: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignalStep {
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+    #[prost(message, optional, tag = "2")]
+    pub timeout: ::core::option::Option<::prost_types::Duration>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OpenStepsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub steps: ::prost::alloc::vec::Vec<StepRecord>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfirmStartRequest {
     #[prost(string, tag = "1")]
@@ -10755,6 +11029,30 @@ pub mod worker_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("muster.v1.WorkerService", "KeepStep"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn open_steps(
+            &mut self,
+            request: impl tonic::IntoRequest<super::OpenStepsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::OpenStepsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.WorkerService/OpenSteps",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.WorkerService", "OpenSteps"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn confirm_start(
