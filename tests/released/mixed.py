@@ -21,6 +21,7 @@ import make
 from make import NODES, PORT, Cluster
 
 STACK_TRACE = 'Traceback (most recent call last):\n  File "app.py", line 17, in charge\nValueError: declined'
+STEP = {"name": "charge", "result": "MTc="}
 DEBOUNCE_WITH_MAX_WAIT = {
     "kind": "index",
     "delay": "10s",
@@ -94,6 +95,27 @@ def check_features_of_0_4(node: int, name: str, *, active: bool) -> None:
     call(node, "WorkerService/ReportAttempt", report={**lease, "failed": {"crashed": True}})
     dead = call(node, "JobService/GetJob", id=job["id"])["job"]
     require(dead.get("crashes") == (2 if active else 1), f"node {node} stored {dead}")
+
+
+def store_step(node: int) -> None:
+    """Stores a step of a job of the kind `durable`, and hands the job back."""
+    call(node, "JobService/Enqueue", job={"kind": "durable"})
+    job = call(node, "WorkerService/FetchJobs", kinds=[{"kind": "durable"}])["jobs"][0]
+    lease = {"jobId": job["id"], "fence": job["fence"]}
+    call(node, "WorkerService/KeepStep", step=STEP, **lease)
+    call(node, "WorkerService/ReportAttempt", report={**lease, "preempted": {}})
+
+
+def check_job_with_old_step_suspends(node: int) -> None:
+    job = call(node, "WorkerService/FetchJobs", kinds=[{"kind": "durable"}])["jobs"][0]
+    lease = {"jobId": job["id"], "fence": job["fence"]}
+    call(node, "WorkerService/OpenSteps", steps=[{"name": "go", "signal": {"number": 1}}], **lease)
+    suspended = {"steps": [{"name": "go", "signalNumber": 1}]}
+    report = call(node, "WorkerService/ReportAttempt", report={**lease, "suspended": suspended})
+    require(report["state"] == "JOB_STATE_BLOCKED", f"the suspension led to {report}")
+    call(node, "JobService/SignalJob", id=job["id"], name="go")
+    resumed = call(node, "WorkerService/FetchJobs", kinds=[{"kind": "durable"}])["jobs"][0]
+    require(job["steps"] == resumed["steps"] == [STEP], f"the job was leased as {job}, and then as {resumed}")
 
 
 class Upgrade:
@@ -180,6 +202,7 @@ class Upgrade:
 
     def roll(self) -> None:
         self.exercise("old", leader=1)
+        store_step(1)
         self.replace(1)
         self.exercise("old-leader", leader=2)
         self.exercise("new-leader", leader=1)
@@ -196,6 +219,7 @@ class Upgrade:
         for node in NODES:
             check_features_of_0_3(node, "upgraded", active=True)
             check_features_of_0_4(node, "upgraded", active=True)
+        check_job_with_old_step_suspends(1)
         self.cluster.until("the jobs have finished", self.cluster.settled)
         succeeded = {job["id"] for job in self.cluster.jobs("shop") if job["state"] == "succeeded"}
         require(self.acknowledged, "no job was acknowledged")

@@ -1,8 +1,9 @@
-//! Tests statistics, usage, alerts, rollouts and replays through the JSON API of real nodes.
+//! Tests statistics, usage, alerts, rollouts, replays and durable functions through the JSON API of real nodes.
 
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 
 mod alerts;
+mod durable;
 mod jobs;
 mod replay;
 mod retry_offers;

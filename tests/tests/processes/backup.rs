@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use muster_client::{Client, Enqueue, JobState, ListJobs, RawJob};
-use muster_tests::{Cluster, RawWorker, eventually, muster};
+use muster_tests::{Cluster, RawWorker, call_json, eventually, muster};
+use serde_json::json;
 use tokio::process::{Child, Command};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -522,4 +523,59 @@ async fn backup_and_restore_work_with_s3() {
     })
     .await;
     client.enqueue_raw(job("more"), Enqueue::new()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn suspended_job_survives_failover_restart_and_restore() {
+    /// Calls the leader through the JSON API.
+    async fn call(cluster: &Cluster, rpc: &str, request: serde_json::Value) -> serde_json::Value {
+        let response = call_json(&cluster.address(cluster.leader().await), rpc, request).await;
+        assert!(response.get("code").is_none(), "{rpc}: {response}");
+        response
+    }
+    let fetch = async |cluster: &Cluster, kind: &str| {
+        let request = json!({ "kinds": [{ "kind": kind }] });
+        call(cluster, "WorkerService/FetchJobs", request).await["jobs"][0].take()
+    };
+    let (_dir, table, mut old) = cluster(None, "").await;
+    old.start_all();
+    call(&old, "JobService/Enqueue", json!({ "job": { "kind": "order" } })).await;
+    let run = fetch(&old, "order").await;
+    let steps = json!([
+        { "name": "pack", "child": { "job": { "kind": "pack" } } },
+        { "name": "approval", "signal": { "number": 1 } },
+        { "name": "limit", "timer": { "delay": "86400s" } },
+    ]);
+    let open = json!({ "jobId": run["id"], "fence": run["fence"], "steps": steps });
+    call(&old, "WorkerService/OpenSteps", open).await;
+    let awaited = json!([{ "name": "pack" }, { "name": "approval", "signalNumber": 1 }, { "name": "limit" }]);
+    let report = json!({ "jobId": run["id"], "fence": run["fence"], "suspended": { "steps": awaited, "count": 2 } });
+    call(&old, "WorkerService/ReportAttempt", json!({ "report": report })).await;
+
+    let leader = old.leader().await;
+    old.kill(leader);
+    let signal = json!({ "id": run["id"], "name": "approval", "payload": { "json": "ada" } });
+    call(&old, "JobService/SignalJob", signal).await;
+    for id in old.ids().into_iter().filter(|id| *id != leader) {
+        old.terminate(id).await;
+    }
+    old.start_all();
+    let job = call(&old, "JobService/GetJob", json!({ "id": run["id"] })).await["job"].take();
+    assert_eq!(job["suspended"], true, "{job}");
+    created(create(&old, old.leader().await)).await;
+
+    let mut new = old.prepare_nested("new", &table);
+    let file = text(new.config_file(1));
+    muster(&["backup", "restore", "--all-nodes", "--config", &file], &[])
+        .await
+        .assert_success();
+    old.kill_all();
+    new.start_all();
+    let pack = fetch(&new, "pack").await;
+    let report = json!({ "jobId": pack["id"], "fence": pack["fence"], "succeeded": { "resultJson": 3 } });
+    call(&new, "WorkerService/ReportAttempt", json!({ "report": report })).await;
+    let timeline = fetch(&new, "order").await["timeline"].take();
+    assert_eq!(timeline[0]["resultJson"], 3, "{timeline}");
+    assert_eq!(timeline[1]["payload"]["json"], "ada");
+    assert_eq!(timeline[2]["state"], "STEP_STATE_PENDING");
 }

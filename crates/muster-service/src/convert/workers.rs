@@ -211,6 +211,27 @@ mod tests {
             kind: "k".to_owned(),
             ..Default::default()
         };
+        let step = muster_core::Step {
+            name: name(4).into(),
+            result: vec![7; 20_000].into(),
+            error: Some(Box::new(muster_core::JobError {
+                class: name(5).into(),
+                message: name(6).into(),
+                details: "".into(),
+            })),
+            position: u32::MAX,
+            opened_at: u64::MAX >> 8,
+            completed_at: u64::MAX >> 8,
+            until: u64::MAX >> 8,
+            awaited_by: 1,
+            source: muster_core::StepSource::Child {
+                job: JobId(1),
+                kind: name(7).into(),
+                detached: true,
+                state: Some(muster_core::JobState::Dead),
+            },
+            ..Default::default()
+        };
         for job in [full, least] {
             let mut context = validate::Context::new(0, 0);
             context.use_tenant(&name(9).into(), 1 << 20);
@@ -227,8 +248,8 @@ mod tests {
                 sequence: u64::MAX,
                 clock_offset: 0,
                 checkpoint: vec![7; 64 << 10].into(),
-                steps: Vec::new(),
-                suspensions: 0,
+                steps: vec![step.clone(); 50],
+                suspensions: 1,
                 parents: Vec::new(),
                 spec: std::sync::Arc::new(validate::job_spec(job, &mut context).expect("valid")),
                 precaution: None,
