@@ -85,7 +85,7 @@ async fn lease_is_valid_on_any_node_and_expires_without_heartbeats() {
 
     // Rejected requests change nothing.
     let mut large = lease(&again);
-    large["succeeded"] = json!({ "resultJson": "x".repeat(70_000) });
+    large["succeeded"] = json!({ "resultJson": "x".repeat(270_000) });
     for (name, message, field) in [
         ("FetchJobs", json!({}), "kinds"),
         (
@@ -174,17 +174,17 @@ async fn example_workers_in_manual_run_jobs() {
         (
             "ruby",
             ".split.size",
-            ".split.size.then { |words| words == 1 ? 'x' * 70_000 : words }",
+            ".split.size.then { |words| words == 1 ? 'x' * 270_000 : words }",
         ),
         (
             "php",
             "str_word_count(",
-            "(fn($text) => $text == 'large' ? str_repeat('x', 70000) : str_word_count($text))(",
+            "(fn($text) => $text == 'large' ? str_repeat('x', 270_000) : str_word_count($text))(",
         ),
         (
             "bash",
             "wc -w)",
-            r#"wc -w | jq 'if . == 1 then "x" * 70000 else . end')"#,
+            r#"wc -w | jq 'if . == 1 then "x" * 270000 else . end')"#,
         ),
     ] {
         let (_, rest) = page.split_once(&format!("```{language}\n")).unwrap();

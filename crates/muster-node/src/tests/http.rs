@@ -364,7 +364,7 @@ async fn unresponsive_or_unreachable_endpoint_fails_attempt() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_response_succeeds_without_result() {
-    let server = Server::start(|_, _| Some(response("200 OK", "", &"x".repeat(100_000)))).await;
+    let server = Server::start(|_, _| Some(response("200 OK", "", &"x".repeat(300_000)))).await;
     let row = call(worker(format!("http://{}/", server.address)), 1).await;
     assert_eq!((row.state, row.result.len()), (JobState::Succeeded, 0));
 }

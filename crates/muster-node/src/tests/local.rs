@@ -46,7 +46,7 @@ fn registry() -> HandlerRegistry {
         .handle("early", |_| -> std::future::Ready<_> {
             panic!("before there is a future")
         })
-        .handle("huge", |_| async { Ok(Bytes::from(vec![0; 65_537])) })
+        .handle("huge", |_| async { Ok(Bytes::from(vec![0; 262_145])) })
         .handle("wait", |job| async move {
             job.cancelled.cancelled().await;
             Err(HandlerError::Cancelled)
