@@ -30,7 +30,9 @@ impl Window {
     fn arrival_rate(&self, backlog: u64) -> f64 {
         let counts = &self.counts;
         let retries = (counts.failed + counts.repeated).saturating_sub(counts.dead);
-        let arrived = (counts.enqueued + retries).min(counts.started + backlog);
+        // A suspended job runs again. Only suspensions have a run time without being a success or a failure.
+        let suspensions = counts.run.count().saturating_sub(counts.succeeded + counts.failed);
+        let arrived = (counts.enqueued + retries + suspensions).min(counts.started + backlog);
         arrived as f64 * 1e3 / self.length.max(MEASURED_MIN) as f64
     }
 }

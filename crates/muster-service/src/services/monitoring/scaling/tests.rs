@@ -86,6 +86,19 @@ fn needed(lanes: &[LaneLoad], per_second: u64) -> (u32, u32, bool) {
 }
 
 #[test]
+fn each_run_of_a_durable_function_counts_as_an_arrival() {
+    let lanes = [lane(0, 100, Some(2_000))];
+    let mut durable = activity(5, 50);
+    for [window, _] in durable.activity.values_mut() {
+        window.counts.succeeded = window.counts.enqueued;
+        for _ in 0..window.counts.started {
+            window.counts.run.record(50);
+        }
+    }
+    assert_eq!(slots(&lanes, &durable), slots(&lanes, &activity(50, 50)));
+}
+
+#[test]
 fn advice_covers_arrivals_bursts_and_backlog() {
     assert_eq!(needed(&[lane(0, 100, Some(2_000))], 50), (110, 28, false));
     assert_eq!(needed(&[lane(500, 100, Some(2_000))], 50), (210, 53, false));
