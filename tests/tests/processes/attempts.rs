@@ -173,7 +173,7 @@ async fn step_too_large_to_store_is_not_retried() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let worker = Worker::builder(&client).raw_handler("pay", |_: RawPayload, context: Context| async move {
-        let too_much = async || Ok::<_, JobError>("x".repeat(100_000));
+        let too_much = async || Ok::<_, JobError>("x".repeat(300_000));
         context.step("charge", too_much).await.map(Bytes::from)
     });
     let worker = BackgroundWorker::run(worker.build().unwrap());
