@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 
 mod output;
+mod steps;
 
 use std::process::{Command, Stdio};
 use std::time::Duration;

@@ -88,3 +88,96 @@ impl Client {
         Ok(Enqueued::from_proto(&job, new_id))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use futures_util::future::BoxFuture;
+
+    use super::*;
+    use crate::connection::interceptor::{Interceptor, Message};
+
+    /// A cluster with one dead job, which records the `from_step` of each redrive.
+    struct Cluster {
+        job: v1::Job,
+        /// `None` if the caller is not permitted to read the feature level.
+        level: Option<u32>,
+        redrives: Mutex<Vec<String>>,
+    }
+
+    impl Cluster {
+        fn response(&self, request: Message) -> Result<Message> {
+            if let Some(redrive) = request.downcast_ref::<v1::RedriveJobRequest>() {
+                self.redrives.lock().unwrap().push(redrive.from_step.clone());
+                let job = v1::Enqueued {
+                    id: JobId::new().to_string(),
+                    ..v1::Enqueued::default()
+                };
+                return Ok(Box::new(v1::RedriveJobResponse { job: Some(job) }));
+            }
+            if request.is::<v1::GetJobRequest>() {
+                return Ok(Box::new(v1::GetJobResponse {
+                    job: Some(self.job.clone()),
+                    ..v1::GetJobResponse::default()
+                }));
+            }
+            let denied = || final_error(local(Code::PermissionDenied, "NOT_PERMITTED", ""), false);
+            Ok(Box::new(v1::GetUpgradeResponse {
+                level: self.level.ok_or_else(denied)?,
+                ..v1::GetUpgradeResponse::default()
+            }))
+        }
+    }
+
+    impl Interceptor for Cluster {
+        fn enqueue<'a>(&'a self, _: &'a str, _: v1::JobSpec) -> BoxFuture<'a, Result<Enqueued>> {
+            panic!("unexpected enqueue")
+        }
+
+        fn respond<'a>(&'a self, _: &'a str, request: Message) -> BoxFuture<'a, Result<Option<Message>>> {
+            Box::pin(std::future::ready(self.response(request).map(Some)))
+        }
+    }
+
+    /// Redrives `job` from its step `charge`, and checks that the request was sent only if the call succeeded.
+    async fn redrive(job: v1::Job, level: Option<u32>) -> Result<Enqueued> {
+        let cluster = Arc::new(Cluster {
+            job,
+            level,
+            redrives: Mutex::default(),
+        });
+        let interceptor = Arc::clone(&cluster);
+        let builder = Client::builder().addresses(["http://127.0.0.1:1"]);
+        let client = builder.build(Some(interceptor)).unwrap();
+        let result = client.redrive_from_step(JobId::new(), "charge", None).await;
+        let expected: &[&str] = if result.is_ok() { &["charge"] } else { &[] };
+        assert_eq!(*cluster.redrives.lock().unwrap(), expected);
+        result
+    }
+
+    #[tokio::test]
+    async fn redrive_from_step_is_sent_only_to_cluster_that_supports_it() {
+        let error = redrive(v1::Job::default(), Some(5)).await.unwrap_err();
+        assert!(matches!(error, Error::Invalid { field: "from_step", .. }), "{error}");
+
+        // A node of release 0.3 reports steps, but no timeline.
+        let mut job = v1::Job::default();
+        job.steps.push(v1::Step {
+            name: "charge".into(),
+            ..v1::Step::default()
+        });
+        let error = redrive(job.clone(), None).await.unwrap_err();
+        assert!(error.to_string().contains("require release 0.4"), "{error}");
+
+        // A step without a time may come from a cluster that still has older nodes.
+        job.timeline.push(v1::StepRecord {
+            name: "charge".into(),
+            ..v1::StepRecord::default()
+        });
+        let error = redrive(job.clone(), Some(4)).await.unwrap_err();
+        assert_eq!(error.code(), Some(Code::Unimplemented));
+        redrive(job.clone(), Some(5)).await.unwrap();
+        redrive(job, None).await.unwrap();
+    }
+}

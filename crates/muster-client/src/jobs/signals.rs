@@ -132,3 +132,65 @@ impl<J: Job> JobHandle<J> {
         self.client.signal(self.id(), signal).await
     }
 }
+
+#[cfg(feature = "secrets")]
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Keyring, StepInfo};
+
+    fn record(name: &str, step_type: v1::StepType) -> v1::StepRecord {
+        v1::StepRecord {
+            name: name.into(),
+            r#type: step_type.into(),
+            ..v1::StepRecord::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn timeline_decrypts_signals_children_and_functions_only_with_key() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("keys");
+        Keyring::create(&file).unwrap();
+        let builder = || Client::builder().addresses(["http://127.0.0.1:1"]).tenant("shop");
+        let client = builder().keyring(Keyring::read(&file).unwrap()).connect_lazy().unwrap();
+        let codec = client.codec();
+
+        let signal = Signal::new("approval").id("review-17").json(&"ada").unwrap();
+        let sent = client.sealed_signal(JobId::new(), signal).unwrap();
+        assert_eq!((&*sent.name, &*sent.signal_id), ("approval", "review-17"));
+        let payload = sent.payload.clone().unwrap();
+        let as_event = codec.open_payload("shop", "event:signal:approval", payload.data, payload.content_type);
+        assert_eq!(as_event.unwrap().1, JSON);
+
+        let mut job = v1::Job {
+            tenant: "shop".into(),
+            kind: "order".into(),
+            steps: vec![v1::Step {
+                name: "charge".into(),
+                result: codec.seal_result("shop", "order", "a", "7".into()),
+            }],
+            timeline: vec![
+                record("charge", v1::StepType::Function),
+                v1::StepRecord {
+                    child_kind: "pack".into(),
+                    result: codec.seal_result("shop", "pack", "b", "8".into()),
+                    ..record("box", v1::StepType::Child)
+                },
+                v1::StepRecord {
+                    payload: sent.payload,
+                    ..record("approval", v1::StepType::Signal)
+                },
+            ],
+            ..v1::Job::default()
+        };
+        let plain = client.take_timeline(&mut job.clone());
+        let results: Vec<_> = plain.iter().map(|step| String::from_utf8_lossy(&step.result)).collect();
+        assert_eq!(results, ["7", "8", "\"ada\""]);
+        assert!(plain.iter().all(|step| step.result_key().is_none()));
+
+        let encrypted = builder().connect_lazy().unwrap().take_timeline(&mut job);
+        let keys: Vec<_> = encrypted.iter().map(StepInfo::result_key).collect();
+        assert_eq!(keys, [Some("1"); 3]);
+    }
+}

@@ -523,6 +523,19 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn blocked_job_is_shown_as_suspended_only_if_it_has_started() {
+        let mut job = JobInfo {
+            state: JobState::Blocked,
+            attempts: 0,
+            ..dead_job()
+        };
+        assert_eq!(row(&job, at(225))[3], "blocked, suspended");
+        assert!(change(&job, at(225)).contains("attempts 0/3  suspended"));
+        job.started_at = None;
+        assert_eq!(row(&job, at(225))[3], "blocked");
+    }
+
+    #[test]
     fn formats_job_page() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(225);
         let expected = "\

@@ -192,3 +192,115 @@ fn fields(step: &StepInfo) -> Value {
         "detached": step.detached,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use muster_client::JobFailure;
+
+    use super::*;
+    use crate::views::jobs::tests::{at, dead_job};
+
+    fn suspended_job() -> JobInfo {
+        JobInfo {
+            id: "ID".into(),
+            state: JobState::Blocked,
+            attempts: 0,
+            ..dead_job()
+        }
+    }
+
+    /// Returns a step that was opened at second 100, and that completed at second 103 unless it is pending.
+    fn step(step_type: StepType, name: &str, state: StepState) -> StepInfo {
+        let mut step = StepInfo::default();
+        (step.step_type, step.name, step.state) = (step_type, name.to_owned(), state);
+        step.signal_number = (step_type == StepType::Signal).then_some(1);
+        step.opened_at = (step_type != StepType::Function).then(|| at(100));
+        step.completed_at = (state != StepState::Pending).then(|| at(103));
+        if step_type == StepType::Child {
+            (step.child_id, step.child_kind) = (Some("CHILD".into()), Some("pack".into()));
+        }
+        step
+    }
+
+    fn waiting_for(remaining: u32, first: Vec<StepInfo>) -> StepsWait {
+        let mut awaited = StepsWait::default();
+        (awaited.remaining, awaited.pending) = (remaining, first.len() as u32);
+        awaited.first = first;
+        awaited
+    }
+
+    #[test]
+    fn each_step_is_one_line_with_its_outcome() {
+        let mut function = step(StepType::Function, "ask\nagain", StepState::Succeeded);
+        function.result = "red \x1b[31m".into();
+        let mut child = step(StepType::Child, "box", StepState::Failed);
+        child.child_state = Some(JobState::Dead);
+        child.failure = Some(JobFailure {
+            class: "Jam".into(),
+            message: "no tape".into(),
+        });
+        let mut event = step(StepType::Event, "paid", StepState::TimedOut);
+        (event.event, event.event_key) = (Some("order.paid".into()), Some("7".into()));
+        let mut timer = step(StepType::Timer, "limit", StepState::Pending);
+        (timer.until, timer.awaited) = (Some(at(260)), true);
+        let signal = step(StepType::Signal, "approval", StepState::Pending);
+        let steps = [function, child, event, timer, signal];
+        let expected = r#"1970-01-01T00:01:43.000Z  function "ask\nagain": succeeded: red \u001b[31m
+1970-01-01T00:01:40.000Z  child "box" (job CHILD of kind pack): dead after 3s: Jam: no tape
+1970-01-01T00:01:40.000Z  event "paid" (order.paid with key "7"): timed out after 3s
+1970-01-01T00:01:40.000Z  timer "limit": awaited, elapses in 1m
+1970-01-01T00:01:40.000Z  signal "approval" #1: open"#;
+        assert_eq!(lines(&suspended_job(), &steps, at(200)).join("\n"), expected);
+        assert!(lines(&dead_job(), &steps, at(200))[3].ends_with("timer \"limit\": not completed"));
+    }
+
+    #[test]
+    fn wait_names_steps_and_how_many_must_complete() {
+        let mut signal = step(StepType::Signal, "approval", StepState::Pending);
+        signal.until = Some(at(260));
+        let timer = step(StepType::Timer, "t", StepState::Pending);
+        let check = |remaining, first, expected: &str| {
+            assert_eq!(wait(&waiting_for(remaining, first), at(200)), expected);
+        };
+        check(1, vec![signal.clone()], r#"signal "approval" #1, times out in 1m"#);
+        check(
+            1,
+            vec![signal, timer.clone()],
+            r#"1 of 2 steps: signal "approval" #1, times out in 1m; timer "t""#,
+        );
+        check(4, vec![timer; 4], r#"4 steps: timer "t"; timer "t"; timer "t"; …"#);
+    }
+
+    #[test]
+    fn remedies_are_commands_with_quoted_names() {
+        let check = |first: Vec<StepInfo>, command: &str| {
+            let found = remedies(&suspended_job(), &waiting_for(1, first));
+            assert!(found.len() == 1 && found[0].ends_with(command), "{found:?}");
+        };
+        let pending = |step_type, name: &str| step(step_type, name, StepState::Pending);
+        check(vec![pending(StepType::Timer, "t"); 2], "muster job run-now ID");
+        check(vec![pending(StepType::Child, "box")], "muster job explain CHILD");
+        check(vec![pending(StepType::Signal, "ok")], "muster job signal ID ok");
+        check(
+            vec![pending(StepType::Signal, "-it's $5")],
+            r"muster job signal ID -- '-it'\''s $5'",
+        );
+        let mut event = pending(StepType::Event, "paid");
+        (event.event, event.event_key) = (Some("order.paid".into()), Some("order 7".into()));
+        check(vec![event], "muster event publish --key='order 7' order.paid");
+    }
+
+    #[test]
+    fn json_contains_verbatim_result_or_its_key() {
+        let mut signal = step(StepType::Signal, "approval", StepState::Succeeded);
+        signal.result = r#"{"z":1.50,"a":1}"#.into();
+        let text = serde_json::to_string(&json(&signal)).unwrap();
+        assert!(
+            text.contains(r#""result":{"z":1.50,"a":1},"signal_number":1"#),
+            "{text}"
+        );
+        signal.content_type = "application/vnd.muster.encrypted;key=3".into();
+        let text = serde_json::to_string(&json(&signal)).unwrap();
+        assert!(text.contains(r#""result":{"encrypted_with":"3"}"#), "{text}");
+    }
+}
