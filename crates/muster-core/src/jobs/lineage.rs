@@ -137,7 +137,8 @@ impl JobRow {
         if let Some(next) = extras.as_mut().and_then(|extras| extras.on_cancel.as_mut()) {
             next.follow_cancel_of(id);
         }
-        if !self.steps.is_empty() {
+        // A workflow retry can run a succeeded job again, which has not kept the results of its steps.
+        if !self.steps.is_empty() && self.state != JobState::Succeeded {
             extras.get_or_insert_default().steps.clone_from(&self.steps);
         }
         // Only the first redrive inherits the position in the ordering key; further ones under other ids are copies.

@@ -36,10 +36,11 @@ impl JobSpec {
     }
 
     /// Makes a redrive run again from the step with this name, by dropping that step and everything that was recorded
-    /// after it.
+    /// after it. If no step has the name, the first signal with that name is used.
     pub fn restart_from_step(&mut self, name: &str) -> Result<(), OutOfRange> {
         let steps = self.inherited_steps();
-        let Some(first) = steps.iter().position(|step| &*step.name == name) else {
+        let named = steps.iter().enumerate().filter(|(_, step)| &*step.name == name);
+        let Some((first, _)) = named.min_by_key(|(_, step)| step.signal_number()) else {
             let allowed = format!("the name of one of the job's {} steps", steps.len());
             return Err(OutOfRange::new("from_step", format!("{name:?}"), &allowed));
         };

@@ -80,6 +80,7 @@ fn redrive_adopts_live_and_succeeded_children() {
 fn redrive_from_a_step_drops_everything_recorded_since() {
     let mut bed = running(job(1));
     bed.keep(1, "z", "17");
+    bed.send(1, "ask", "early", "");
     bed.keep(1, "ask", "");
     bed.send(1, "vote", "a", "no");
     bed.keep(1, "a", "18");
@@ -89,5 +90,13 @@ fn redrive_from_a_step_drops_everything_recorded_since() {
         assert!(spec.restart_from_step("unknown").is_err());
         spec.restart_from_step("ask").unwrap();
     });
-    assert_eq!(bed.step_names(11), ["z"]);
+    assert_eq!(bed.step_names(11), ["z", "ask"], "only the earlier signal remains");
+}
+
+#[test]
+fn retry_of_a_succeeded_job_inherits_no_steps() {
+    let mut bed = running(job(1));
+    bed.keep(1, "charge", "17");
+    bed.end(1, succeeded());
+    assert_eq!(bed.ended(1).redriven(JobId(11), 1, u64::MAX, LEVEL_MAX).extras, None);
 }

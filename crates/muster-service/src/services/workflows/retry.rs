@@ -201,12 +201,7 @@ fn build_retry(members: &[Arc<JobRow>], again: &[bool], applied: LogIndex, level
     for (job, _) in members.iter().zip(again).filter(|(_, again)| **again) {
         let Some(member) = job.spec.member() else { continue };
         let mut spec = job.redriven(job.spec.id.retried(), generator.seed(), applied, level);
-        let extras = spec.extras.get_or_insert_default();
-        extras.member = Some(Box::new(member.clone()));
-        if job.state == JobState::Succeeded {
-            // A succeeded job has not kept the results of its handler's steps, so it runs all of them again.
-            extras.steps.clear();
-        }
+        spec.extras.get_or_insert_default().member = Some(Box::new(member.clone()));
         for parent in &member.parents {
             needed[parent.position as usize] = true;
         }
