@@ -239,6 +239,8 @@ pub enum OperationKind {
     Replay,
     /// Changes the debug mode of a job kind.
     Debug,
+    /// Sends a signal to a job. The call's target is the signal id.
+    Signal,
 }
 
 impl Operation {

@@ -24,6 +24,7 @@ mod reader;
 mod recorder;
 mod rollouts_and_alerts;
 mod server;
+mod steps;
 mod work;
 
 use serde::{Deserialize, Serialize};
@@ -40,10 +41,11 @@ pub use crate::last::*;
 pub use crate::reader::{Malformed, Reader};
 pub use crate::recorder::{CallLog, FaultLog, Process, Recorder, WorkerLog};
 pub use crate::server::*;
+pub use crate::steps::{ParentStep, Signalled, StepKey, StepRecord, StepType};
 pub use crate::work::*;
 pub use muster_core::{
     AGING_STRICT, BUILD_LABEL, Backoff, JobState, Keep, KindVersions, LimitLevel, LimitRule, LimitSelector, Name, Need,
-    Occasion, OnConflict, Origin, Parent, Priority, Quota, RateLimit, Unique, Until, WorkerClass,
+    Occasion, OnConflict, Origin, Parent, Priority, Quota, RateLimit, StepState, Unique, Until, WorkerClass,
 };
 
 /// Microseconds since the start of the recording, on the recording program's monotonic clock.

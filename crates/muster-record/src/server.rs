@@ -7,7 +7,10 @@ use muster_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{BatchEffect, Claims, Counts, EventRule, EventWait, How, Id, Micros, Published};
+use crate::{
+    BatchEffect, Claims, Counts, EventRule, EventWait, How, Id, Micros, ParentStep, Published, Signalled, StepKey,
+    StepRecord,
+};
 
 /// A node became the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -266,6 +269,33 @@ pub enum Effect {
         /// The digests of the step's name and result.
         step: (u64, u64),
     },
+    /// A handler's request to open waits was accepted. Precedes the effects of the steps that are new.
+    StepsOpened {
+        /// The id of the job whose handler opened the waits.
+        job: Id,
+        /// The fencing token of the attempt.
+        fence: u64,
+        /// The requested child jobs, including those of steps that already existed.
+        children: Vec<Id>,
+    },
+    /// A step was stored, opened or completed, or a signal arrived.
+    StepChanged {
+        /// The id of the job that the step belongs to.
+        job: Id,
+        /// The step after the change.
+        step: Box<StepRecord>,
+    },
+    /// A signal was accepted. Precedes its `StepChanged`.
+    Signalled(Box<Signalled>),
+    /// A handler suspended its job, which resets the attempt, failure and crash counts. Follows its `Reported`.
+    JobSuspended {
+        /// The id of the suspended job.
+        job: Id,
+        /// The steps that the job waits for.
+        steps: Vec<StepKey>,
+        /// The number of these steps that must be complete before the job resumes.
+        count: u32,
+    },
     /// The job checkpoint, step results and parent outcomes that are delivered with the lease in the next `Granted`
     /// effect. Recorded only if there are any.
     Given(Box<Given>),
@@ -328,7 +358,7 @@ pub enum Effect {
         /// The deadline, in milliseconds after this entry.
         after: u64,
     },
-    /// An operator ended a job's delay or backoff.
+    /// An operator ended a job's delay or backoff, or a timer that it was suspended on.
     RanNow {
         /// The id of the job that was made available immediately.
         job: Id,
@@ -481,8 +511,11 @@ pub struct Noted {
 pub struct Given {
     /// The digest of the job checkpoint; 0 if there is none.
     pub checkpoint: u64,
-    /// The digests of the name and result of each completed step.
+    /// The digests of the name and result of each function step.
     pub steps: Vec<(u64, u64)>,
+    /// All of the job's steps and signals.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub timeline: Vec<StepRecord>,
     /// The job's parents and their terminal states.
     pub parents: Vec<(Id, JobState)>,
 }
@@ -598,6 +631,12 @@ pub struct Extras {
     /// Whether the job is a replay or descends from one.
     #[serde(default)]
     pub is_replay: bool,
+    /// The step that started the job.
+    #[serde(default)]
+    pub parent_step: Option<ParentStep>,
+    /// The steps that the job inherits from the job that it redrives.
+    #[serde(default)]
+    pub steps: Vec<StepRecord>,
 }
 
 impl Extras {

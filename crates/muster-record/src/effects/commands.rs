@@ -8,7 +8,7 @@ use muster_core::{
 
 use crate::{
     AcceptedJob, Claims, Defaults, Effect, EventWait, Extras, How, Id, Member, Noted, Purge, ReportVerdict,
-    batches_and_events, rollouts_and_alerts,
+    batches_and_events, rollouts_and_alerts, steps,
 };
 
 use super::{Rows, checkpoint, how, session_opened, step};
@@ -79,6 +79,7 @@ pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, comman
             for (report, reply) in results.iter().zip(replies) {
                 effects.extend(rejected_children(rows, report, *reply));
                 effects.push(reported(report, *reply));
+                effects.extend(steps::suspension(report, *reply));
                 if let (AttemptOutcome::SucceededWith { children, .. }, ReportReply::Accepted(_)) =
                     (&report.outcome, reply)
                 {
@@ -155,6 +156,7 @@ pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, comman
             fence: report.lease.fence(),
             step: step(&report.step),
         }),
+        (Command::Step(command), _) => effects.extend(steps::command_effect(command, reply)),
         (Command::Detach(detachment), Reply::Done) => effects.push(Effect::Detached {
             session: detachment.session.into(),
             lease_for: detachment.lease_for,
@@ -315,6 +317,8 @@ pub(super) fn accepted<'e>(
                 .and_then(|extras| Some(extras.on_cancel.as_ref()?.id.into())),
             large_payload: spec.blob().is_some(),
             is_replay: spec.is_replay(),
+            parent_step: steps::parent_step(spec),
+            steps: steps::inherited(spec),
             ..Extras::default()
         },
     })));

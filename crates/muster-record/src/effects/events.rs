@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use muster_core::{AttemptEnd, Core, Event, JobRow, JobState, Origin, TickOutcome, Ticked};
 
-use crate::{Effect, How, Id, batches_and_events, rollouts_and_alerts};
+use crate::{Effect, How, Id, StepRecord, batches_and_events, rollouts_and_alerts};
 
 use super::commands::{accepted, deadline};
 use super::{Cause, Rows, granted};
@@ -139,7 +139,6 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
         | Event::MembershipChange
         | Event::ProgressMade { .. }
         | Event::HistoryRemoved(_)
-        | Event::StepChanged(_)
         | Event::Published(_) => {}
         Event::CallMerged(call) => {
             // Skip published events, which are stored as merged into themselves, and child jobs, which may also be
@@ -147,6 +146,10 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
             let by = (call.merged_into).filter(|by| *by != call.spec.id && call.spec.origin != Origin::Parent);
             effects.extend(by.map(|by| Effect::Absorbed { by: by.into() }));
         }
+        Event::StepChanged(row) => effects.push(Effect::StepChanged {
+            job: row.job.into(),
+            step: Box::new(StepRecord::of(&row.step)),
+        }),
         Event::BatchChanged(changed) => effects.extend(batches_and_events::batch_changed(changed)),
         Event::Ticked(ticked) => ticked_effects(effects, core, ticked),
     }

@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use muster_core::{
     Applied, Assignment, AttemptOutcome, Command, Core, Event, JobId, JobRow, LeaseCommand, LogIndex, Precaution,
-    Priority, RequestId, SessionSpec, Step, WorkflowCommand,
+    Priority, RequestId, SessionSpec, Step, StepSource, WorkflowCommand,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::commands::command_effects;
 use self::events::event_effects;
-use crate::{Counts, Effect, Enqueued, Given, How, Id, rollouts_and_alerts};
+use crate::{Counts, Effect, Enqueued, Given, How, Id, StepRecord, rollouts_and_alerts, steps};
 
 /// Converts a reported attempt outcome to its form in a test history.
 pub fn how(outcome: &AttemptOutcome) -> How {
@@ -143,17 +143,14 @@ fn mark_retried_steps(effects: &mut [Effect], command: &Command) {
     };
     // As in a redrive, the new job takes the position of the dead job before the ordering key is released.
     effects.sort_by_key(|effect| matches!(effect, Effect::Released { .. }));
-    let revives: BTreeMap<Id, _> = retry
-        .jobs
-        .iter()
-        .map(|spec| spec.id.into())
-        .zip(&retry.revives)
-        .collect();
+    let jobs = retry.jobs.iter().zip(&retry.revives);
+    let revives: BTreeMap<Id, _> = jobs.map(|(spec, from)| (spec.id.into(), (spec, *from))).collect();
     for effect in effects {
         if let Effect::Accepted(job) = effect
-            && let Some(from) = revives.get(&job.job)
+            && let Some((spec, from)) = revives.get(&job.job)
         {
             job.redrives = from.map(Id::from);
+            job.extras.steps = steps::inherited(spec);
             job.extras.retry = digest(format!("{} {}", retry.id, retry.retries).as_bytes());
         }
     }
@@ -253,13 +250,20 @@ fn checkpoint(data: &[u8]) -> u64 {
 }
 
 fn step(step: &Step) -> (u64, u64) {
-    (digest(step.name.as_bytes()), digest(&step.result))
+    // The result of a failed step is ignored.
+    let result: &[u8] = if step.error.is_some() { &[] } else { &step.result };
+    (digest(step.name.as_bytes()), digest(result))
 }
 
 fn granted(effects: &mut Vec<Effect>, assignment: &Assignment) {
+    let functions = assignment
+        .steps
+        .iter()
+        .filter(|step| step.source == StepSource::Function);
     let given = Given {
         checkpoint: checkpoint(&assignment.checkpoint),
-        steps: assignment.steps.iter().map(step).collect(),
+        steps: functions.map(step).collect(),
+        timeline: assignment.steps.iter().map(StepRecord::of).collect(),
         parents: assignment
             .parents
             .iter()

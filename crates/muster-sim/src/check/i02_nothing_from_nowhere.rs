@@ -76,7 +76,7 @@ fn internally_created(facts: &Facts) -> HashSet<Id, Fast> {
                 created.extend((replayed && job.extras.replays.is_some()).then_some(job.job));
                 created.extend((retried && job.extras.retry != 0).then_some(job.job));
             }
-            Effect::Children { children, .. } => created.extend(children),
+            Effect::Children { children, .. } | Effect::StepsOpened { children, .. } => created.extend(children),
             _ => {}
         }
     }

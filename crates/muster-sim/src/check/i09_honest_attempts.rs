@@ -23,8 +23,12 @@ struct Observed {
 fn check_externally(facts: &Facts, findings: &mut Findings) {
     let mut observed = vec![Observed::default(); facts.jobs()];
     let attempts = order::by_job(facts);
-    let replaced = facts.replaced();
-    for job in order::jobs(&attempts).filter(|job| !replaced.contains(&facts.id(job[0].job))) {
+    // Only the log shows when the counts of these jobs were reset.
+    let reset = facts.jobs_with(|effect| match effect {
+        Effect::Replaced { job, .. } | Effect::JobSuspended { job, .. } => Some(*job),
+        _ => None,
+    });
+    for job in order::jobs(&attempts).filter(|job| !reset.contains(&facts.id(job[0].job))) {
         let begun = || job.iter().filter(|attempt| attempt.started.is_some());
         for (one, next) in begun().zip(begun().skip(1)) {
             if next.number < one.number {
@@ -48,12 +52,7 @@ fn check_externally(facts: &Facts, findings: &mut Findings) {
     }
     if findings.needs_scan(facts) {
         let with_deadline = facts.with_deadline();
-        for row in facts
-            .last
-            .jobs
-            .iter()
-            .filter(|row| !replaced.contains(&facts.id(row.job)))
-        {
+        for row in facts.last.jobs.iter().filter(|row| !reset.contains(&facts.id(row.job))) {
             findings.count_checked(1);
             if let Err(why) = check_row(
                 row,
@@ -154,7 +153,7 @@ fn check_against_log(facts: &Facts, findings: &mut Findings) {
                         How::Succeeded | How::Preempted | How::Snoozed | How::Throttled | How::Suspended => {}
                     }
                 }
-                Effect::Replaced { job, attempts: 0, .. } => {
+                Effect::Replaced { job, attempts: 0, .. } | Effect::JobSuspended { job, .. } => {
                     if let Some(counters) = jobs.get_mut(job) {
                         (counters.failures, counters.crashes, counters.stopped) = (0, 0, false);
                     }

@@ -131,7 +131,7 @@ fn check_against_log(facts: &Facts, findings: &mut Findings) {
                         });
                     }
                 }
-                Effect::Replaced { job, attempts: 0, .. } => {
+                Effect::Replaced { job, attempts: 0, .. } | Effect::JobSuspended { job, .. } => {
                     if let Some(retry) = jobs.get_mut(job) {
                         (retry.failures, retry.crashes, retry.failed) = (0, 0, None);
                     }

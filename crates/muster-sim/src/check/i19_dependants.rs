@@ -16,8 +16,8 @@ struct Job {
     children: Vec<(Id, Need)>,
     /// The number of parents that have not yet finished in the required state.
     open: usize,
-    /// Whether the job has an ordering key, which can also block it.
-    ordered: bool,
+    /// Whether the job can be blocked without a parent, because it has an ordering key or has been suspended.
+    may_block: bool,
     /// The job's workflow and its position there.
     place: (Id, u32),
     /// The job's `any-failed` or `finally` condition.
@@ -55,7 +55,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                         parents: Vec::new(),
                         children: Vec::new(),
                         open: member.parents.len(),
-                        ordered: job.claims.ordering_key.is_some(),
+                        may_block: job.claims.ordering_key.is_some(),
                         place: (member.workflow, member.position),
                         condition: job.condition(),
                     };
@@ -84,6 +84,9 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                             touched.push((child, !met));
                         }
                     }
+                }
+                Effect::JobSuspended { job, .. } => {
+                    jobs.entry(*job).and_modify(|own| own.may_block = true);
                 }
                 Effect::WorkflowCancelled { workflow } => {
                     cancelled_workflows.insert(*workflow);
@@ -137,7 +140,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 Job {
                     state: Blocked,
                     open: 0,
-                    ordered: false,
+                    may_block: false,
                     ..
                 } => "waits for no parent, and is blocked",
                 Job { state: Blocked, .. } | Job { open: 0, .. } => continue,

@@ -1,5 +1,6 @@
 //! I31: an accepted job never exceeds its tenant's quota of jobs, bytes or enqueue rate. Checked against a recount at
-//! every acceptance in the log.
+//! every acceptance in the log. The only open child of a job's steps is exempt. Of the steps that count towards the
+//! bytes, the recount includes only those that completed in the job itself.
 
 use std::collections::{HashMap, HashSet};
 
@@ -53,6 +54,9 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     // The unique keys of live replays, and the live or dead jobs with a strict ordering key.
     let mut replay_keys: HashMap<Id, (&Name, &Name, &Name), Fast> = HashMap::default();
     let mut strict: HashSet<Id, Fast> = HashSet::default();
+    // The parent of each live child that a step started, and the number of such children of each parent.
+    let mut parent_of: HashMap<Id, Id, Fast> = HashMap::default();
+    let mut open_children: HashMap<Id, u32, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         // The workflow retries that replace a job with a strict ordering key.
         let unblocking_retries: HashSet<u64, Fast> = (entry.effects.iter())
@@ -83,6 +87,14 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     let displaces_replay = key.is_some_and(|key| replay_keys.values().any(|own| *own == key));
                     replay_keys.extend(key.filter(|_| job.extras.is_replay).map(|key| (job.job, key)));
                     strict.extend(job.claims.strict.then_some(job.job));
+                    if let Some(parent) = &job.extras.parent_step {
+                        parent_of.insert(job.job, parent.job);
+                        let open = open_children.entry(parent.job).or_default();
+                        *open += 1;
+                        if *open == 1 && !parent.detached {
+                            continue;
+                        }
+                    }
                     // The jobs behind a dead job may have filled the quota.
                     if job.redrives.is_some_and(|dead| strict.remove(&dead))
                         || (job.member.is_some() && unblocking_retries.contains(&job.extras.retry))
@@ -127,11 +139,22 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                         tenant.bytes = tenant.bytes + bytes - std::mem::replace(before, *bytes);
                     }
                 }
+                Effect::StepChanged { job, step } if !step.is_pending() => {
+                    if let Some((tenant, bytes)) = jobs.get_mut(job)
+                        && let Some(tenant) = tenants.get_mut(tenant)
+                    {
+                        *bytes += step.bytes;
+                        tenant.bytes += step.bytes;
+                    }
+                }
                 Effect::Released { job } => {
                     strict.remove(job);
                 }
                 Effect::Ended { job, state, .. } => {
                     replay_keys.remove(job);
+                    if let Some(parent) = parent_of.remove(job) {
+                        open_children.entry(parent).and_modify(|open| *open -= 1);
+                    }
                     if *state != JobState::Dead {
                         strict.remove(job);
                     }
@@ -194,6 +217,36 @@ mod tests {
                 20,
                 vec![quota(1, 0, 0), accepted(id(9), 0), end, accepted(id(10), 0)],
             ));
+        });
+    }
+
+    #[test]
+    fn only_one_open_child_may_exceed_quota() {
+        let child = |job, detached| {
+            accepted_as(id(job), |job| {
+                job.extras.parent_step = Some(ParentStep {
+                    job: HANDLER,
+                    name: "pack".into(),
+                    detached,
+                });
+            })
+        };
+        let large = StepRecord {
+            bytes: JOB_BYTES,
+            ..completed(timer("nap", NOW), 1)
+        };
+        let bytes_max = || quota(0, 2 * JOB_BYTES, 0);
+        assert_detects(
+            check,
+            &[
+                &|history| run_handler(history, vec![quota(1, 0, 0), child(10, false), child(11, false)]),
+                &|history| run_handler(history, vec![quota(1, 0, 0), child(10, true)]),
+                &|history| run_handler(history, vec![bytes_max(), changed(large.clone()), accepted(id(10), 0)]),
+            ],
+        );
+        accept(check, &|history| {
+            let end = ended(id(10), JobState::Succeeded);
+            run_handler(history, vec![quota(1, 0, 0), child(10, false), end, child(11, false)]);
         });
     }
 

@@ -193,7 +193,7 @@ mod tests {
             Effect::Given(Box::new(Given {
                 checkpoint,
                 steps,
-                parents: vec![],
+                ..Given::default()
             })),
             granted(JOB, FENCE + 1, 2),
         ]

@@ -85,14 +85,18 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 /// Checks that a suspect's lease requests isolation exactly for the job's last permitted crash. Jobs whose payload was
 /// replaced are excluded, because a replacement can change their limit and their count.
 fn check_isolation(facts: &Facts, findings: &mut Findings) {
-    let mut crashes_left: HashMap<Id, u32, Fast> = HashMap::default();
+    // For each job: the number of crashes that it has left, and its limit.
+    let mut crashes_left: HashMap<Id, (u32, u32), Fast> = HashMap::default();
     let mut isolated = None;
     let replaced = facts.replaced();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
             match effect {
                 Effect::Accepted(job) if !replaced.contains(&job.job) => {
-                    crashes_left.insert(job.job, job.max_crashes);
+                    crashes_left.insert(job.job, (job.max_crashes, job.max_crashes));
+                }
+                Effect::JobSuspended { job, .. } => {
+                    crashes_left.entry(*job).and_modify(|(left, limit)| *left = *limit);
                 }
                 Effect::Revoked {
                     job, why: How::Crashed, ..
@@ -105,12 +109,14 @@ fn check_isolation(facts: &Facts, findings: &mut Findings) {
                 } => {
                     crashes_left
                         .entry(*job)
-                        .and_modify(|left| *left = left.saturating_sub(1));
+                        .and_modify(|(left, _)| *left = left.saturating_sub(1));
                 }
                 Effect::Isolated { job } => isolated = Some(job),
                 Effect::Suspect { job } => {
                     let is_isolated = isolated.take() == Some(job);
-                    let Some(left) = crashes_left.get(job) else { continue };
+                    let Some((left, _)) = crashes_left.get(job) else {
+                        continue;
+                    };
                     findings.count_checked(1);
                     if is_isolated != (*left <= 1) {
                         let verb = if is_isolated { "is" } else { "is not" };

@@ -35,7 +35,11 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                         findings.add_violation([entry.line], || format!("at index {index} job {} {wrong}", job.job));
                     }
                 }
-                Effect::Children { job, children } if replays.contains(job) => descendants.extend(children),
+                Effect::Children { job, children } | Effect::StepsOpened { job, children, .. }
+                    if replays.contains(job) =>
+                {
+                    descendants.extend(children);
+                }
                 Effect::Absorbed { by } if replays.contains(by) => findings.add_violation([entry.line], || {
                     format!("at index {index} an enqueue created no job because of the replay {by}")
                 }),

@@ -11,7 +11,11 @@ pub(super) fn legal(from: JobState, to: JobState) -> bool {
         // A replaced job waits for the start time of the new call instead of its backoff.
         Retrying => matches!(to, Available | Scheduled | Cancelled),
         Available => matches!(to, Running | Expired | Cancelled),
-        Running => matches!(to, Succeeded | Retrying | Dead | Available | Scheduled | Cancelled),
+        // A suspended job is blocked. I54 checks that no other running job becomes blocked.
+        Running => matches!(
+            to,
+            Succeeded | Retrying | Dead | Available | Scheduled | Blocked | Cancelled
+        ),
         Succeeded | Dead | Cancelled | Expired => false,
     }
 }

@@ -59,10 +59,16 @@ mod i49_suspects;
 mod i50_replays;
 mod i51_fallback;
 mod i52_retries;
+mod i53_steps;
+mod i54_suspension;
+mod i55_waits;
+mod i56_step_children;
+mod i57_signals;
 mod lifecycle;
 mod order;
 mod recount;
 mod rules;
+mod step_table;
 mod timeline;
 
 #[cfg(test)]
@@ -146,6 +152,11 @@ pub const ALL: &[Checker] = &[
     checker("I50", "a replay never absorbs an enqueue", i50_replays::check),
     checker("I51", "a rollout falls back in time", i51_fallback::check),
     checker("I52", "the history keeps what a retry needs", i52_retries::check),
+    checker("I53", "a step completes once and never changes", i53_steps::check),
+    checker("I54", "a suspended job resumes exactly when due", i54_suspension::check),
+    checker("I55", "waits end in time, not before", i55_waits::check),
+    checker("I56", "a step owns exactly one child", i56_step_children::check),
+    checker("I57", "signals are stored once and in order", i57_signals::check),
 ];
 
 /// Runs all invariant checkers on the records of a test run, and returns the result of each.

@@ -209,7 +209,7 @@ impl Facts {
     /// of a job can be older than that of an earlier read which included a step. Such a version becomes 0.
     pub fn comparable_reads(&self) -> Vec<Read> {
         let with_steps = self.jobs_with(|effect| match effect {
-            Effect::StepKept { job, .. } => Some(*job),
+            Effect::StepChanged { job, .. } => Some(*job),
             _ => None,
         });
         let mut reads = self.reads.clone();

@@ -2,7 +2,7 @@
 
 use muster_core::{
     BatchCommand, CancelCommand, Command, DebugCommand, EventCommand, HistoryCommand, JobFilter, LogIndex,
-    OperateCommand, SettingsCommand, TenancyCommand, WorkflowCommand,
+    OperateCommand, SettingsCommand, StepCommand, TenancyCommand, WorkflowCommand,
 };
 
 use crate::history::Operation;
@@ -106,6 +106,7 @@ impl World<'_> {
             Action::Replay { tenant, choice } => self.replay(&tenant, choice)?,
             Action::ReplayMany { tenant, queue, limit } => self.replay_many(tenant, queue, limit),
             Action::DebugKind { tenant, kind, duration } => DebugCommand::Kind { tenant, kind, duration }.into(),
+            Action::Signal(signal) => StepCommand::Signal(signal).into(),
             Action::DrainWorker { choice } => OperateCommand::DrainWorker {
                 session: self.some_session(choice)?,
             }

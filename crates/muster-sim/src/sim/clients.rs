@@ -276,6 +276,7 @@ impl World<'_> {
         let mut found = None;
         for spec in specs {
             spec.history_searched = upto;
+            self.settle_children(leader, spec);
             upload(spec, self.clock(leader).max(self.nodes[leader].core.meta().now));
             let key = spec.idempotency_key.clone().map(|key| (spec.tenant.clone(), key));
             let by_key = key.and_then(|key| self.ended_keys.get(&key).copied());
@@ -311,7 +312,7 @@ impl World<'_> {
     }
 
     /// Returns a finished job, if the leader has applied the entry that finished it.
-    fn in_history(&self, leader: usize, id: JobId) -> Option<&JobRow> {
+    pub(super) fn in_history(&self, leader: usize, id: JobId) -> Option<&JobRow> {
         let applied = self.nodes[leader].applied();
         let row = self.ended.get(&id).filter(|row| row.changed_index <= applied);
         row.map(|row| &**row)

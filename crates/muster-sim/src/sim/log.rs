@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::history::{self, Applied, FaultKind, Micros, Record, effects};
 use crate::sim::bug::LogBug;
+use crate::sim::handler::learned_steps;
 use crate::sim::schedules;
 use crate::sim::workers::WorkerEvent;
 use crate::sim::world::{Origin, SimEvent, World};
@@ -435,6 +436,10 @@ impl World<'_> {
             Origin::Confirm { worker, fence } => {
                 let accepted = matches!(reply, Reply::StartConfirmed { .. });
                 self.send_worker(worker, WorkerEvent::Confirmed(fence, accepted));
+            }
+            Origin::Step { worker, fence, request } => {
+                let steps = learned_steps(command, reply);
+                self.send_worker(worker, WorkerEvent::StepReply(fence, request, steps));
             }
             Origin::Internal => {}
         }

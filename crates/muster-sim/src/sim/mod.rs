@@ -6,6 +6,7 @@ mod calls;
 mod clients;
 
 mod faults;
+mod handler;
 mod job_history;
 mod log;
 mod memory;

@@ -2,11 +2,11 @@
 
 use muster_core::LimitLevel;
 
-use crate::workload::{Action, Kind, Profile, Rng, Selector};
+use crate::workload::{Action, DURABLE, Kind, Profile, Rng, Selector};
 
 pub(crate) const TENANTS: [&str; 4] = ["default", "acme", "umbra", "zeta"];
 pub(crate) const QUEUES: [&str; 3] = ["mail", "media", "index"];
-pub(crate) const KINDS: [&str; 3] = ["resize", "send", "scan"];
+pub(crate) const KINDS: [&str; 4] = ["resize", "send", "scan", DURABLE];
 
 /// The level, tenant pattern and name pattern of each limit rule that the simulated workload can set. The first
 /// [`INITIAL_LIMITS`] rules exist from the start.
@@ -29,7 +29,7 @@ const LIMITS: [Selector; 14] = [
 const INITIAL_LIMITS: usize = 6;
 
 /// Defines a job kind for the simulated workload. Simulated workers derive the outcome of an attempt from its fencing
-/// token, so kinds differ only in their timeouts.
+/// token, so kinds other than [`DURABLE`] differ only in their timeouts.
 const fn kind(name: &'static str, weight: u64, times_out: bool, heartbeat_timeout: u64) -> Kind {
     Kind {
         name,
@@ -48,11 +48,12 @@ pub(crate) static PROFILE: Profile = Profile {
     queues: &QUEUES,
     paused_queues: &QUEUES,
     kinds: &[
-        kind(KINDS[0], 5, true, 0),
-        kind(KINDS[1], 3, true, 0),
-        kind(KINDS[1], 1, false, 1_000),
-        kind(KINDS[2], 3, true, 1_000),
-        kind(KINDS[2], 2, false, 0),
+        kind(KINDS[0], 15, true, 0),
+        kind(KINDS[1], 9, true, 0),
+        kind(KINDS[1], 3, false, 1_000),
+        kind(KINDS[2], 9, true, 1_000),
+        kind(KINDS[2], 6, false, 0),
+        kind(DURABLE, 2, true, 0),
     ],
     paused_kinds: &KINDS,
     limit_keys: &["api", "api:1", "api:2", "disk"],

@@ -11,7 +11,7 @@ use muster_core::{
 use crate::history::Operation;
 use crate::sim::calls::Call;
 use crate::sim::world::{Origin, World};
-use crate::workload::Target;
+use crate::workload::{Rng, Target};
 
 /// Simulates uploading a job's large payload, if it has one, by dropping the data and leaving only the reference in the
 /// job.
@@ -25,8 +25,26 @@ pub(super) fn upload(spec: &mut JobSpec, now: Timestamp) {
 impl World<'_> {
     fn some_dead_job(&self, tenant: &Name, choice: u64) -> Option<&Arc<JobRow>> {
         let dead = self.dead.iter().filter_map(|id| self.ended.get(id));
-        let own: Vec<_> = dead.filter(|row| row.spec.tenant == *tenant).collect();
+        let mut own: Vec<_> = dead.filter(|row| row.spec.tenant == *tenant).collect();
+        // Few jobs have waits, so one in three redrives prefers such jobs.
+        let has_waits = |row: &&Arc<JobRow>| row.steps.iter().any(|step| step.opened_at != 0);
+        if (choice >> 32).is_multiple_of(3) && own.iter().any(has_waits) {
+            own.retain(has_waits);
+        }
         own.get(choice as usize % own.len().max(1)).copied()
+    }
+
+    /// Updates the steps of a redrive with the current state of its unsettled children, or of their latest redrives.
+    pub(super) fn settle_children(&self, leader: usize, spec: &mut JobSpec) {
+        let core = &self.nodes[leader].core;
+        let find = |id: JobId| {
+            let ended = || self.in_history(leader, id).filter(|row| self.is_retained(core, row));
+            core.job(id).or_else(|| ended().cloned().map(Arc::new))
+        };
+        for child in spec.unsettled_children() {
+            let latest = std::iter::successors(find(child), |row| find(row.spec.id.redriven())).last();
+            spec.settle_child(child, latest.as_deref());
+        }
     }
 
     pub(super) fn redrive(&mut self, tenant: &Name, choice: u64, new_id: Option<JobId>) -> Option<Call> {
@@ -36,7 +54,12 @@ impl World<'_> {
         if row.retried_with(id).is_some() {
             return None;
         }
-        let spec = Box::new(row.redriven(id, choice, 0, LEVEL_MAX));
+        let mut spec = Box::new(row.redriven(id, choice, 0, LEVEL_MAX));
+        let mut rng = Rng::new(choice);
+        let first = row.steps.get(rng.below(row.steps.len() as u64) as usize);
+        if let Some(first) = first.filter(|_| rng.percent(25)) {
+            spec.restart_from_step(&first.name).ok()?;
+        }
         self.workload.remember(id, tenant.clone());
         let operation = Operation::Redrive {
             tenant: tenant.clone(),
@@ -151,6 +174,7 @@ impl World<'_> {
                 row.redriven(id, what.id, searched, LEVEL_MAX)
             });
             upload(&mut spec, self.clock(leader));
+            self.settle_children(leader, &mut spec);
             Command::Redrive {
                 from,
                 spec,
@@ -205,6 +229,7 @@ impl World<'_> {
             }
             let mut spec = step.redriven(step.spec.id.retried(), step.spec.seed, LogIndex::MAX, LEVEL_MAX);
             spec.extras.get_or_insert_default().member = Some(Box::new(member.clone()));
+            self.settle_children(self.leader?, &mut spec);
             if follows {
                 (spec.start, spec.available_at) = (step.spec.start, 0);
             }

@@ -5,20 +5,23 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use muster_core::{
     Assignment, AttemptOutcome, AttemptReport, Command, Detachment, JobError, JobId, KindVersions, LeaseCommand,
-    LeaseId, Name, SessionId, SessionSpec, WorkerClass,
+    LeaseId, Name, SessionId, SessionSpec, Step, WorkerClass,
 };
 
 use crate::history::{Answered, BUILD_LABEL, Ended, FaultKind, Micros, Record, Started, Wrote, how};
+use crate::sim::handler::{self, Handler, Next};
 use crate::sim::log::TTL_MS;
 use crate::sim::notes;
 use crate::sim::profile::{KINDS, PROFILE, QUEUES, TENANTS};
 use crate::sim::script::Mode;
 use crate::sim::world::{EPOCH_MS, Origin, SimEvent, World};
-use crate::workload::{BUILDS, Rng, mix};
+use crate::workload::{BUILDS, DURABLE, Rng, mix};
 
 const WORKERS: usize = 6;
 const REPORT_TIMEOUT: Micros = 300_000;
 const REPORTS_MAX: u32 = 8;
+/// The time after which a durable function resends a request. It is shorter than any attempt timeout.
+const STEP_TIMEOUT: Micros = 50_000;
 
 /// An attempt that a simulated worker is running, or whose report has not been acknowledged yet.
 struct Run {
@@ -32,6 +35,8 @@ struct Run {
     /// The outcome, or `None` while the attempt is running.
     outcome: Option<AttemptOutcome>,
     reports: u32,
+    /// The handler, if the attempt follows the script of a durable function.
+    handler: Option<Handler>,
 }
 
 pub(crate) struct Worker {
@@ -74,8 +79,14 @@ pub(crate) enum WorkerEvent {
     /// The handler with this fencing token sends a heartbeat, progress report or step, and repeats that at the given
     /// interval.
     SendNote(u64, Micros),
-    /// A handler returns. The fields are the incarnation of the worker's process and the attempt's fencing token.
+    /// A handler returns, or starts its script if it is a durable function. The fields are the incarnation of the
+    /// worker's process and the attempt's fencing token.
     Done(u64, u64),
+    /// The durable function with this fencing token resends the request with this number, unless it has a reply.
+    ResendStep(u64, u32),
+    /// The durable function with this fencing token receives the steps in the reply to the request with this number, or
+    /// `None` if the request was rejected.
+    StepReply(u64, u32, Option<Vec<Step>>),
     /// The worker sends or resends the report of an attempt's outcome. The fields are the incarnation of the worker's
     /// process and the attempt's fencing token.
     Send(u64, u64),
@@ -157,7 +168,9 @@ impl World<'_> {
             WorkerEvent::Confirm(fence) => self.confirm(number, fence),
             WorkerEvent::Confirmed(fence, accepted) => self.confirmed(number, fence, accepted),
             WorkerEvent::SendNote(fence, every) => self.send_note(number, fence, every),
-            WorkerEvent::Done(of, fence) if of == incarnation => self.done(number, fence, None),
+            WorkerEvent::Done(of, fence) if of == incarnation => self.continue_handler(number, fence),
+            WorkerEvent::ResendStep(fence, request) => self.resend_step(number, fence, request),
+            WorkerEvent::StepReply(fence, request, steps) => self.step_replied(number, fence, request, steps),
             WorkerEvent::Send(of, fence) if of == incarnation => self.send_report(number, fence),
             WorkerEvent::ReportAck { job, fence, accepted } => self.report_acknowledged(number, job, fence, accepted),
             WorkerEvent::Stop(fence, cancel) => self.stop(number, fence, cancel),
@@ -286,6 +299,8 @@ impl World<'_> {
     fn start(&mut self, number: usize, assignment: &Assignment) {
         let fence = assignment.lease.fence();
         let job = assignment.spec.id;
+        // Some attempts end with a random outcome before their first step.
+        let has_script = &*assignment.spec.kind == DURABLE && !mix(self.options.seed ^ fence).is_multiple_of(12);
         let worker = &mut self.workers[number];
         let name = worker.name.clone();
         worker.runs.insert(
@@ -305,6 +320,7 @@ impl World<'_> {
                 started_at: self.now,
                 outcome: None,
                 reports: 0,
+                handler: has_script.then(|| Handler::new(assignment)),
             },
         );
         let attempt = assignment.attempt;
@@ -342,6 +358,51 @@ impl World<'_> {
         let command = notes::next_note(&run.tenant, attempt, parts, said_at, &mut self.rng);
         self.propose(gateway, command, Origin::Internal);
         self.after(every, SimEvent::Work(number, WorkerEvent::SendNote(fence, every)));
+    }
+
+    /// Returns the handler of an attempt of a durable function that is still running.
+    fn handler(&mut self, number: usize, fence: u64) -> Option<&mut Handler> {
+        let run = self.workers[number].runs.get_mut(&fence);
+        run.filter(|run| run.outcome.is_none())?.handler.as_mut()
+    }
+
+    /// Makes a durable function send its next request or end its attempt. Any other attempt ends.
+    fn continue_handler(&mut self, worker: usize, fence: u64) {
+        let now = self.time();
+        let Some(handler) = self.handler(worker, fence) else {
+            return self.done(worker, fence, None);
+        };
+        let request = handler.request;
+        match handler.next_action(now) {
+            Next::Finish(outcome) => self.done(worker, fence, outcome),
+            Next::Send(command) => {
+                let gateway = self.workers[worker].gateway;
+                self.propose(gateway, *command, Origin::Step { worker, fence, request });
+                let resend = WorkerEvent::ResendStep(fence, request);
+                self.after(STEP_TIMEOUT, SimEvent::Work(worker, resend));
+            }
+        }
+    }
+
+    fn resend_step(&mut self, number: usize, fence: u64, request: u32) {
+        if self
+            .handler(number, fence)
+            .is_some_and(|handler| handler.request == request)
+        {
+            self.continue_handler(number, fence);
+        }
+    }
+
+    fn step_replied(&mut self, number: usize, fence: u64, request: u32, steps: Option<Vec<Step>>) {
+        let Some(own) = self.handler(number, fence).filter(|own| own.request == request) else {
+            return;
+        };
+        if own.receive(steps) {
+            self.continue_handler(number, fence);
+        } else {
+            let outcome = handler::rejected(&mut self.rng);
+            self.done(number, fence, Some(outcome));
+        }
     }
 
     /// Finishes an attempt with the outcome `given`, or else with an outcome derived from the fencing token.

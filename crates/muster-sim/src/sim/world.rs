@@ -40,6 +40,8 @@ pub(crate) enum Origin {
     Open { worker: usize, session: SessionId },
     /// The command carries a worker's confirmation that it is starting a job that is suspected of crashing workers.
     Confirm { worker: usize, fence: u64 },
+    /// The command carries the request with this number from the handler of a durable function.
+    Step { worker: usize, fence: u64, request: u32 },
     /// No client or worker waits for the command's reply, so it is discarded.
     Internal,
 }

@@ -2,7 +2,7 @@
 
 use muster_core::{
     Backoff, EventRule, JobId, JobSpec, JobState, LimitRule, LimitSelector, Millis, Name, NewBatch, NewEvent,
-    OptionSet, Priority, RolloutCommand, SetDefaults, TenantSettings,
+    NewSignal, OptionSet, Priority, RolloutCommand, SetDefaults, TenantSettings,
 };
 
 use crate::history::{Claims, Id, JobArgs, Operation, OperationKind};
@@ -134,6 +134,7 @@ pub enum Action {
         kind: Name,
         duration: Millis,
     },
+    Signal(NewSignal),
 }
 
 impl Action {
@@ -194,6 +195,7 @@ impl Action {
             Self::Rollout(command) => other(Kind::Rollout, &command.name),
             Self::Replay { tenant, .. } | Self::ReplayMany { tenant, .. } => other(Kind::Replay, &tenant),
             Self::DebugKind { kind, .. } => other(Kind::Debug, &kind),
+            Self::Signal(signal) => other(Kind::Signal, &signal.id),
         }
     }
 }

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 
 use crate::facts::{Facts, Fast};
 use crate::history::{
-    AcceptedJob, Backoff, BatchEffect, Effect, How, Id, JobState, Need, OnConflict, Origin, RolloutChange,
+    AcceptedJob, Backoff, BatchEffect, Effect, How, Id, JobState, Need, OnConflict, Origin, RolloutChange, StepRecord,
+    StepState, StepType,
 };
 
 /// The number of times that each product feature, by name, took effect in a test run.
@@ -14,6 +15,9 @@ pub type Coverage = BTreeMap<&'static str, u64>;
 type Caused = fn(&Effect) -> bool;
 /// A predicate that is true if a job uses a feature whose test coverage is counted.
 type Uses = fn(&AcceptedJob) -> bool;
+
+/// A predicate that is true if a new or changed step shows that a feature was exercised.
+type Shows = fn(&StepRecord) -> bool;
 
 /// The features whose test coverage is counted from the effects of log entries, each with a predicate that recognises
 /// its effect.
@@ -34,6 +38,15 @@ const EFFECTS: &[(&str, Caused)] = &[
     (
         "duplicate event",
         |it| matches!(it, Effect::Published(event) if event.jobs.is_none()),
+    ),
+    (
+        "duplicate signal",
+        |it| matches!(it, Effect::Signalled(signal) if signal.existed),
+    ),
+    ("gather", |it| matches!(it, Effect::JobSuspended { count: 2.., .. })),
+    (
+        "race",
+        |it| matches!(it, Effect::JobSuspended { steps, count: 1, .. } if steps.len() > 1),
     ),
     ("history quota", |it| {
         matches!(it, Effect::HistoryQuota { bytes_max: 1.., .. })
@@ -84,7 +97,15 @@ const EFFECTS: &[(&str, Caused)] = &[
 const STARTS: &[(&str, Uses)] = &[
     ("any-failed step", |job| job.condition() == Some(Need::AnyFailed)),
     ("batch retry", |job| job.extras.retry != 0 && job.batch.is_some()),
-    ("child job", |job| job.origin == Origin::Parent),
+    ("child job", |job| {
+        job.origin == Origin::Parent && job.extras.parent_step.is_none()
+    }),
+    ("detached child", |job| {
+        job.extras.parent_step.as_ref().is_some_and(|parent| parent.detached)
+    }),
+    ("inherited wait", |job| {
+        job.extras.steps.iter().any(|step| step.source != StepType::Function)
+    }),
     ("defaults", |job| {
         job.extras.uses_defaults && job.backoff != Backoff::default()
     }),
@@ -115,13 +136,37 @@ const STARTS: &[(&str, Uses)] = &[
     ("workflow retry", |job| job.extras.retry != 0 && job.member.is_some()),
 ];
 
+/// The features of durable functions whose test coverage is counted from the changes to steps.
+const STEPS: &[(&str, Shows)] = &[
+    ("child result", |step| {
+        matches!(step.source, StepType::Child { .. }) && step.state == StepState::Succeeded
+    }),
+    ("child failure", |step| {
+        matches!(step.source, StepType::Child { .. }) && step.state == StepState::Failed
+    }),
+    ("event step", |step| {
+        matches!(step.source, StepType::Event(_)) && step.message.is_some()
+    }),
+    ("recorded error", |step| {
+        step.source == StepType::Function && step.state == StepState::Failed
+    }),
+    ("signal for a wait", |step| {
+        step.source == StepType::Signal && step.message.is_some() && step.until != 0
+    }),
+    ("timer", |step| {
+        step.source == StepType::Timer && step.state == StepState::Succeeded
+    }),
+    ("wait timeout", |step| step.state == StepState::TimedOut),
+];
+
 /// Counts how often each feature took effect in the log of a test run. Features that never took effect have the
 /// count 0.
 pub fn coverage(facts: &Facts) -> Coverage {
     let names = EFFECTS
         .iter()
         .map(|(name, _)| *name)
-        .chain(STARTS.iter().map(|(name, _)| *name));
+        .chain(STARTS.iter().map(|(name, _)| *name))
+        .chain(STEPS.iter().map(|(name, _)| *name));
     let mut counts: Coverage = names
         .chain(["deadline", "debounce", "expiry"])
         .map(|name| (name, 0))
@@ -137,6 +182,11 @@ pub fn coverage(facts: &Facts) -> Coverage {
             match effect {
                 Effect::Accepted(job) => {
                     jobs.insert(job.job, job);
+                }
+                Effect::StepChanged { step, .. } => {
+                    for (name, shows) in STEPS {
+                        count(*name, shows(step));
+                    }
                 }
                 Effect::Granted { job, .. } => {
                     for (name, uses) in STARTS {

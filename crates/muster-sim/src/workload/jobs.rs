@@ -5,7 +5,7 @@ use muster_core::{
     OrderingPolicy, Origin, Payload, Priority, Start, TenantId, Timestamp, Unique, Until,
 };
 
-use crate::workload::{Profile, Rng, Workload, weighted};
+use crate::workload::{DURABLE, Profile, Rng, Workload, weighted};
 
 /// The most rate limit tokens that starting a generated job can cost. No generated rate limit has a smaller burst.
 pub const COST_MAX: u32 = 3;
@@ -15,6 +15,8 @@ pub const LABEL: (&str, &str) = ("disk", "fast");
 const DEADLINE_MIN: Millis = 1_000;
 /// The size, in bytes, of the generated payloads that are large enough for the object store.
 const LARGE_BYTES: u64 = 40_000;
+/// The size of a generated payload in bytes, before the chaos test pads it.
+pub(super) const PAYLOAD_BYTES: usize = 22;
 
 /// Returns a version 7 UUID, as the client libraries generate them.
 pub(super) fn new_id(now: Timestamp, rng: &mut Rng) -> JobId {
@@ -24,7 +26,7 @@ pub(super) fn new_id(now: Timestamp, rng: &mut Rng) -> JobId {
 
 /// Builds a test job's payload from its handler's argument and other content. All payloads have the same size, so that
 /// replacing one does not change a tenant's usage of its quota.
-fn payload(argument: u64, content: u64) -> Payload {
+pub(super) fn payload(argument: u64, content: u64) -> Payload {
     Payload {
         data: format!("{argument:05} {content:016x}").into(),
         ..Payload::default()
@@ -182,6 +184,9 @@ impl Workload {
         let mut spec = profile.job(tenant, self.now, rng);
         self.jobs_created += 1;
         self.remember(spec.id, tenant.clone());
+        if &*spec.kind == DURABLE {
+            self.durable_jobs.push(spec.id, tenant.clone());
+        }
         if rng.percent(15) {
             let mut next = JobSpec {
                 origin: Origin::Cancel,

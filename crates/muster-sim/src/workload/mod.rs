@@ -6,6 +6,7 @@
 
 mod action;
 mod coverage;
+mod durable;
 mod jobs;
 mod operations;
 mod profile;
@@ -19,6 +20,7 @@ use muster_core::{JobId, JobSpec, Name, Timestamp};
 
 pub use crate::workload::action::{Action, Target, args};
 pub use crate::workload::coverage::{Coverage, coverage};
+pub use crate::workload::durable::{DURABLE, Join, Stage, Wait};
 pub use crate::workload::jobs::{COST_MAX, LABEL};
 pub use crate::workload::profile::{Kind, Profile, Selector};
 pub use crate::workload::rng::Rng;
@@ -42,6 +44,7 @@ pub struct Workload {
     events_published: u64,
     last_enqueued: Option<JobSpec>,
     jobs: Recent,
+    durable_jobs: Recent,
     workflows: Recent,
     open_batches: Vec<(JobId, Name)>,
     sealed_batches: Recent,
@@ -58,6 +61,7 @@ impl Workload {
             events_published: 0,
             last_enqueued: None,
             jobs: Recent::default(),
+            durable_jobs: Recent::default(),
             workflows: Recent::default(),
             open_batches: Vec::new(),
             sealed_batches: Recent::default(),

@@ -10,6 +10,7 @@ use muster_core::{
     OnConflict, Parent, Priority, Start, Unique, Until, WorkflowJob,
 };
 
+use crate::workload::durable::signal;
 use crate::workload::jobs::new_id;
 use crate::workload::{Action, REMEMBERED, Rng, Target, Workload};
 
@@ -67,10 +68,11 @@ pub(super) const ALL: &[(u64, Generate)] = &[
     (8, replay),
     (4, replay_many),
     (4, debug_kind),
+    (30, signal),
 ];
 
-const EVENTS: [&str; 4] = ["paid", "paid", "paid", "shipped"];
-const EVENT_KEYS: [&str; 2] = ["order-1", "order-2"];
+pub(super) const EVENTS: [&str; 4] = ["paid", "paid", "paid", "shipped"];
+pub(super) const EVENT_KEYS: [&str; 2] = ["order-1", "order-2"];
 const NEEDS: [Need; 5] = [Need::Succeeded, Need::Succeeded, Need::Ended, Need::Ended, Need::Failed];
 
 fn enqueue(load: &mut Workload, tenant: Name, rng: &mut Rng) -> Option<Action> {

@@ -143,7 +143,11 @@ impl Producer {
                 };
                 done(self.cluster.set_history_quota(request).await)
             }
-            Action::Rollout(_) | Action::Replay { .. } | Action::ReplayMany { .. } | Action::DebugKind { .. } => {
+            Action::Rollout(_)
+            | Action::Replay { .. }
+            | Action::ReplayMany { .. }
+            | Action::DebugKind { .. }
+            | Action::Signal(_) => {
                 unreachable!("`perform` calls these services directly")
             }
             Action::DrainWorker { .. } => {

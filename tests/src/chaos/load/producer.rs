@@ -111,7 +111,11 @@ impl Producer {
             Action::Redrive { tenant, choice, new_id } => {
                 return self.redrive(tenant, *choice, new_id.map(job_id)).await;
             }
-            Action::Rollout(_) | Action::Replay { .. } | Action::ReplayMany { .. } | Action::DebugKind { .. } => {
+            Action::Rollout(_)
+            | Action::Replay { .. }
+            | Action::ReplayMany { .. }
+            | Action::DebugKind { .. }
+            | Action::Signal(_) => {
                 let operation = action.operation();
                 let (kind, call) = (operation.kind(), self.process.invoke(operation));
                 let result = services::call(&self.world, action).await;

@@ -147,7 +147,14 @@ pub fn good() -> Vec<Record> {
                 with_ordering_and_timeouts(with_key(A, "k", 2)),
             ],
         ),
-        first(2, vec![entered(A, JobState::Running), granted(A, 2 << 24, 1)]),
+        first(
+            2,
+            [
+                vec![entered(A, JobState::Running), granted(A, 2 << 24, 1)],
+                signal(A, "yes", 1),
+            ]
+            .concat(),
+        ),
         first(
             3,
             vec![accepted(B, 0), entered(B, JobState::Running), granted(B, 3 << 24, 1)],

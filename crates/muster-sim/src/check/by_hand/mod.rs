@@ -2,10 +2,12 @@
 //! every checker accepts.
 
 mod good;
+mod steps;
 
 use std::collections::BTreeMap;
 
 use self::good::good;
+pub use self::steps::*;
 use super::{ALL, Findings, Verdict, judge};
 use crate::facts::Facts;
 pub use crate::history::*;
