@@ -27,19 +27,44 @@ pub struct Shape {
 #[derive(Clone, Debug)]
 pub enum End {
     Succeed(Vec<Shape>),
-    Fail { retryable: bool },
+    Fail {
+        retryable: bool,
+    },
     HandBack,
     Stop,
+    /// Fails the job because of all its failed steps.
+    StepsFailed,
 }
 
-/// A random test action, which becomes one command. A `usize` selects one of the jobs, workflows or batches that exist
+/// A wait that a handler opens.
+#[derive(Clone, Debug)]
+pub enum Wait {
+    Sleep(u64),
+    /// Sleeps until the wall-clock time that is this far ahead.
+    SleepUntil(u64),
+    /// Waits for an event with this timeout, and optionally ignores a retained event.
+    Event(u64, bool),
+    /// Waits for the signal with this number, with this timeout.
+    Signal(u32, u64),
+    /// Starts a child, which is optionally detached.
+    Child(Shape, bool),
+}
+
+/// A random test action, which usually becomes one command. A `usize` selects one of the jobs, workflows or batches that exist
 /// at that point.
 #[derive(Clone, Debug)]
 pub enum Act {
     Enqueue(Vec<Shape>),
     End(usize, End),
     Cancel(usize, Option<u64>),
-    Redrive(usize),
+    /// Redrives a job, optionally from one of its steps.
+    Redrive(usize, Option<usize>),
+    /// Stores a function step of a running job, which optionally fails.
+    KeepStep(usize, bool),
+    /// Opens waits for a running job, and optionally suspends it on all of them (`true`) or on the first to complete.
+    OpenSteps(usize, Vec<Wait>, Option<bool>),
+    /// Sends a job the signal with this id.
+    Signal(usize, u8),
     Replay(usize),
     RunNow(usize),
     /// Runs a workflow. Each job depends on one earlier job, and optionally also on the first job.
@@ -95,6 +120,19 @@ fn end() -> impl Strategy<Value = End> {
         3 => any::<bool>().prop_map(|retryable| End::Fail { retryable }),
         1 => Just(End::HandBack),
         1 => Just(End::Stop),
+        1 => Just(End::StepsFailed),
+    ]
+}
+
+/// Generates a wait. Every wait for a signal has a timeout, so that its job can finish without one.
+fn wait() -> impl Strategy<Value = Wait> {
+    let timeout = prop_oneof![Just(0), 1..4_000u64];
+    prop_oneof![
+        1 => (0..4_000u64).prop_map(Wait::Sleep),
+        1 => (0..4_000u64).prop_map(Wait::SleepUntil),
+        2 => (timeout, any::<bool>()).prop_map(|(timeout, only_new)| Wait::Event(timeout, only_new)),
+        2 => (1..3u32, 1..4_000u64).prop_map(|(number, timeout)| Wait::Signal(number, timeout)),
+        5 => (shape(), prop::bool::weighted(0.25)).prop_map(|(job, detached)| Wait::Child(job, detached)),
     ]
 }
 
@@ -107,7 +145,11 @@ fn act() -> impl Strategy<Value = Act> {
         12 => vec(shape(), 1..3).prop_map(Act::Enqueue),
         20 => (pick(), end()).prop_map(|(pick, end)| Act::End(pick, end)),
         5 => (pick(), weighted(0.5, 0..2_000u64)).prop_map(|(pick, grace)| Act::Cancel(pick, grace)),
-        5 => pick().prop_map(Act::Redrive),
+        7 => (pick(), weighted(0.25, pick())).prop_map(|(pick, from)| Act::Redrive(pick, from)),
+        3 => (pick(), any::<bool>()).prop_map(|(pick, fails)| Act::KeepStep(pick, fails)),
+        14 => (pick(), vec(wait(), 1..4), weighted(0.6, any::<bool>()))
+            .prop_map(|(pick, waits, all)| Act::OpenSteps(pick, waits, all)),
+        4 => (pick(), 0..3u8).prop_map(|(pick, id)| Act::Signal(pick, id)),
         6 => pick().prop_map(Act::Replay),
         2 => pick().prop_map(Act::RunNow),
         5 => vec((shape(), pick(), need, any::<bool>()), 1..5).prop_map(Act::RunWorkflow),

@@ -30,7 +30,7 @@ pub(super) fn name(which: bool) -> Name {
 }
 
 impl Run {
-    fn mint(&mut self) -> JobId {
+    pub(super) fn mint(&mut self) -> JobId {
         self.minted += 1;
         JobId(self.minted.wrapping_mul(0x2545_f491_4f6c_dd1d_9e6c_63d0_676a_9a99))
     }
@@ -63,7 +63,7 @@ impl Run {
         job
     }
 
-    fn job(&self, id: JobId, shape: &Shape) -> JobSpec {
+    pub(super) fn job(&self, id: JobId, shape: &Shape) -> JobSpec {
         let mut job = JobSpec {
             id,
             seed: id.0 as u64,
@@ -100,7 +100,7 @@ impl Run {
         shapes.iter().map(job).collect()
     }
 
-    fn report(&mut self, results: Vec<AttemptReport>) -> Command {
+    pub(super) fn report(&mut self, results: Vec<AttemptReport>) -> Command {
         Command::Report {
             session: self.session,
             results,
@@ -135,6 +135,10 @@ impl Run {
             },
             End::HandBack => AttemptOutcome::Preempted,
             End::Stop => AttemptOutcome::Cancelled,
+            End::StepsFailed => AttemptOutcome::StepsFailed {
+                error: JobError::default(),
+                steps: self.core.steps_of(job).into_iter().map(|step| step.name).collect(),
+            },
         };
         Some(self.report(vec![AttemptReport { job, lease, outcome }]))
     }
@@ -174,6 +178,7 @@ impl Run {
     pub(super) fn commands(&mut self, act: &Act) -> Vec<Command> {
         match act {
             Act::LoseWorker => self.new_worker(),
+            Act::OpenSteps(number, waits, all) => self.open_steps(*number, waits, *all),
             act => self.command(act).into_iter().collect(),
         }
     }
@@ -199,14 +204,16 @@ impl Run {
                     by: 0,
                 }
             }
-            Act::Redrive(number) => {
+            Act::Redrive(number, from_step) => {
                 let old = self.redrivable.swap_remove(pick(0..self.redrivable.len(), *number)?);
                 Command::Redrive {
                     from: old.spec.id,
-                    spec: Box::new(old.redriven(old.spec.id.redriven(), 1, u64::MAX, self.core.level())),
+                    spec: Box::new(self.redrive_of(&old, *from_step)),
                     by: 0,
                 }
             }
+            Act::KeepStep(number, fails) => self.keep_step(*number, *fails)?,
+            Act::Signal(number, id) => self.signal(*number, *id)?,
             Act::RunNow(number) => {
                 let jobs = vec![*pick(&self.live, *number)?];
                 OperateCommand::RunNow { tenant, jobs }.into()
@@ -306,7 +313,7 @@ impl Run {
                 queue: "mail".into(),
                 key: "order".into(),
             },
-            Act::Tick | Act::LoseWorker => Command::Tick,
+            Act::Tick | Act::LoseWorker | Act::OpenSteps(..) => Command::Tick,
         })
     }
 }

@@ -1,10 +1,12 @@
-//! Combines unique and ordering keys, deadlines, defaults, workflows, batches, child jobs, events and schedules.
+//! Combines unique and ordering keys, deadlines, defaults, workflows, batches, child jobs, events, schedules and
+//! durable functions.
 //!
 //! No model covers all these features. The test checks the core's invariants, that a restored core behaves identically,
 //! that each job is created and finishes once, and that no job remains when all workers succeed and all events arrive.
 
 mod acts;
 mod commands;
+mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,0 +1,130 @@
+//! Converts the random actions of durable functions to state machine commands.
+
+use bytes::Bytes;
+use muster_core::{
+    AttemptOutcome, AttemptReport, Command, JobId, JobRow, JobSpec, Name, NewSignal, NewStep, NewWait, OnConflict,
+    OpenSteps, OrderingKey, OrderingPolicy, Payload, Step, StepCommand, StepId, StepReport,
+};
+
+use super::acts::{Shape, Wait};
+use super::commands::pick;
+use super::{Run, tenant};
+
+const SIGNAL: &str = "approval";
+
+impl Run {
+    fn step_name(&mut self) -> Name {
+        self.mint().to_string().into()
+    }
+
+    /// Returns a child job. Children have an ordering key of their own, because the state machine detects a deadlock
+    /// only among a child's ancestors, and other jobs may be waiting for the parent.
+    fn child(&mut self, shape: &Shape) -> JobSpec {
+        let id = self.mint();
+        let shape = Shape {
+            unique: shape.unique.map(|(until, _)| (until, OnConflict::Reject)),
+            ..shape.clone()
+        };
+        let mut job = self.job(id, &shape);
+        job.ordering = shape.ordering.map(|_| {
+            Box::new(OrderingKey {
+                key: "children".into(),
+                policy: OrderingPolicy::SkipDead,
+            })
+        });
+        job
+    }
+
+    /// Returns the command that opens waits for a running job, followed by its suspension if `all` is set. If the waits
+    /// are rejected, the suspension is invalid and the attempt fails.
+    pub(super) fn open_steps(&mut self, number: usize, waits: &[Wait], all: Option<bool>) -> Vec<Command> {
+        let Some((lease, job)) = pick(self.running.clone(), number) else {
+            return Vec::new();
+        };
+        let (mut steps, mut children, mut awaited) = (Vec::new(), Vec::new(), Vec::new());
+        for wait in waits {
+            let mut id = StepId::named(self.step_name());
+            let wait = match *wait {
+                Wait::Sleep(delay) => NewWait::Sleep(delay),
+                Wait::SleepUntil(delay) => NewWait::SleepUntil(self.now + delay),
+                Wait::Event(timeout, only_new) => NewWait::Event {
+                    name: "paid".into(),
+                    key: "".into(),
+                    timeout,
+                    only_new,
+                },
+                Wait::Signal(number, timeout) => {
+                    (id.name, id.signal) = (SIGNAL.into(), number);
+                    NewWait::Signal { number, timeout }
+                }
+                Wait::Child(ref shape, detached) => {
+                    children.push(self.child(shape));
+                    NewWait::Child { detached }
+                }
+            };
+            // The state machine does not detect a deadlock through a detached child.
+            awaited.extend((wait != NewWait::Child { detached: true }).then(|| id.clone()));
+            steps.push(NewStep { name: id.name, wait });
+        }
+        let open = StepCommand::Open(OpenSteps {
+            tenant: tenant(),
+            job,
+            lease,
+            steps,
+            children,
+            after: 0,
+        });
+        let Some(all) = all else { return vec![open.into()] };
+        self.running.remove(&lease);
+        self.freed += 1;
+        let outcome = AttemptOutcome::Suspended {
+            count: if all { awaited.len() as u32 } else { 1 },
+            steps: awaited,
+        };
+        vec![open.into(), self.report(vec![AttemptReport { job, lease, outcome }])]
+    }
+
+    pub(super) fn keep_step(&mut self, number: usize, fails: bool) -> Option<Command> {
+        let (lease, job) = pick(self.running.clone(), number)?;
+        let step = Step {
+            name: self.step_name(),
+            result: Bytes::from_static(b"7"),
+            error: fails.then(Box::default),
+            ..Step::default()
+        };
+        Some(Command::KeepStep(Box::new(StepReport {
+            tenant: tenant(),
+            job,
+            lease,
+            step,
+        })))
+    }
+
+    pub(super) fn signal(&self, number: usize, id: u8) -> Option<Command> {
+        let signal = NewSignal {
+            tenant: tenant(),
+            job: *pick(&self.live, number)?,
+            id: id.to_string().into(),
+            name: SIGNAL.into(),
+            payload: Payload::default(),
+        };
+        Some(StepCommand::Signal(signal).into())
+    }
+
+    /// Returns the redrive of a finished job, with its children settled as the API settles them.
+    pub(super) fn redrive_of(&self, old: &JobRow, from_step: Option<usize>) -> JobSpec {
+        let mut spec = old.redriven(old.spec.id.redriven(), 1, u64::MAX, self.core.level());
+        if let Some(step) = from_step.and_then(|number| pick(&old.steps, number)) {
+            spec.restart_from_step(&step.name).expect("the job has this step");
+        }
+        let find = |id: JobId| {
+            let finished = || self.replayable.iter().find(|row| row.spec.id == id).cloned();
+            self.core.job(id).or_else(finished)
+        };
+        for child in spec.unsettled_children() {
+            let latest = std::iter::successors(find(child), |row| find(row.spec.id.redriven())).last();
+            spec.settle_child(child, latest.as_deref());
+        }
+        spec
+    }
+}
