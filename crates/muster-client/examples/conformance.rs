@@ -1,5 +1,8 @@
 //! The Rust test program of the conformance suite. `sdks/conformance/README.md` specifies its behaviour.
 
+#[path = "conformance/durable.rs"]
+mod durable;
+
 use std::env;
 use std::error::Error;
 use std::future::ready;
@@ -150,6 +153,7 @@ async fn work(client: Client) -> Result<(), Box<dyn Error>> {
         .prefetch(setting("CONFORMANCE_PREFETCH")?)
         .drain(Duration::from_secs(setting("CONFORMANCE_DRAIN")?.into()))
         .handler(|_: Noop, _: Context| async { Ok::<(), JobError>(()) })
+        .handler(durable::handle)
         .fallback_handler(handle)
         .build()?;
     let result = worker.run_until(muster_client::shutdown_signal()).await;

@@ -148,8 +148,8 @@ pub use tenants::{NewTenant, Quota, TenantChange, TenantInfo, TenantTotals};
 pub use tonic::Code;
 #[cfg(feature = "worker")]
 pub use worker::{
-    Context, FetchJobs, FetchedJob, GroupedJob, JobError, RawPayload, Run, StopReason, Worker, WorkerBuilder,
-    WorkerStats, shutdown_signal,
+    AnyStep, ChildFailed, ChildJob, Context, FetchJobs, FetchedJob, GroupedJob, JobError, RawPayload, Run, StepFailed,
+    StepHandle, StopReason, Worker, WorkerBuilder, WorkerStats, shutdown_signal,
 };
 #[cfg(feature = "log-layer")]
 pub use worker::{JobLogFilter, LogLayer};

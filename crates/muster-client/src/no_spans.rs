@@ -25,6 +25,9 @@ pub(crate) fn process<F>(_: &crate::Context, attempt: F) -> F {
 }
 
 #[cfg(feature = "worker")]
+pub(crate) fn wait(_: &str, _: &v1::StepRecord) {}
+
+#[cfg(feature = "worker")]
 pub(crate) fn bind<F>(function: F) -> F {
     function
 }

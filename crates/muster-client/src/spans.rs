@@ -105,6 +105,39 @@ pub(crate) async fn process<T>(
     result
 }
 
+/// Records a completed wait of a durable function as a child of the current span.
+#[cfg(feature = "worker")]
+pub(crate) fn wait(step_type: &'static str, record: &v1::StepRecord) {
+    use crate::jobs::views::time;
+
+    let Some(completed_at) = time(record.completed_at) else {
+        return;
+    };
+    let state = record.state().as_str_name().trim_start_matches("STEP_STATE_");
+    let mut attributes = vec![
+        KeyValue::new("muster.step.name", record.name.clone()),
+        KeyValue::new("muster.step.type", step_type),
+        KeyValue::new("muster.step.state", state.to_lowercase()),
+    ];
+    if !record.child_id.is_empty() {
+        attributes.push(KeyValue::new("muster.step.child_id", record.child_id.clone()));
+    }
+    let (tracer, parent) = (global::tracer("muster"), Context::current());
+    let builder = tracer
+        .span_builder(format!("{step_type} {}", record.name))
+        // A signal that arrived before its wait was never opened.
+        .with_start_time(time(record.opened_at).unwrap_or(completed_at))
+        .with_attributes(attributes);
+    let context = parent.with_span(builder.start_with_context(&tracer, &parent));
+    if let Some(error) = &record.error {
+        context
+            .span()
+            .set_attribute(KeyValue::new("error.type", error.class.clone()));
+        context.span().set_status(Status::error(""));
+    }
+    context.span().end_with_timestamp(completed_at);
+}
+
 /// Wraps a function so that it runs in the current OpenTelemetry context, even on another thread.
 #[cfg(feature = "worker")]
 pub(crate) fn bind<T>(function: impl FnOnce() -> T) -> impl FnOnce() -> T {

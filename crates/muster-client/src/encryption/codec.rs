@@ -241,12 +241,43 @@ impl Codec {
             .chain(progress)
             .chain(lines)
         {
-            if let Some((key, content)) = marker::text(text)
-                && let Ok(content) = BASE64_STANDARD.decode(content)
-                && let Ok(plain) = self.open(binding(DataType::Error), key, &content)
-            {
-                *text = String::from_utf8_lossy(&plain).into_owned();
-            }
+            self.open_text(tenant, kind, text);
+        }
+    }
+
+    /// Decrypts the result, payload and error of a step of a job of this kind, as far as the keys are available.
+    #[cfg(feature = "worker")]
+    pub(crate) fn open_step(&self, tenant: &str, kind: &str, record: &mut v1::StepRecord) {
+        if !self.encrypts() {
+            return;
+        }
+        let kind = match record.r#type() {
+            v1::StepType::Child => record.child_kind.clone(),
+            v1::StepType::Event => event_kind(&record.event),
+            v1::StepType::Signal => event_kind(&format!("signal:{}", record.name)),
+            _ => kind.to_owned(),
+        };
+        if let Ok(plain) = self.open_result(tenant, &kind, record.result.clone()) {
+            record.result = plain;
+        }
+        if let Some(payload) = &mut record.payload
+            && let Ok(plain) = self.open_payload(tenant, &kind, payload.data.clone(), payload.content_type.clone())
+        {
+            (payload.data, payload.content_type) = plain;
+        }
+        if let Some(error) = &mut record.error {
+            self.open_text(tenant, &kind, &mut error.message);
+            self.open_text(tenant, &kind, &mut error.details);
+        }
+    }
+
+    fn open_text(&self, tenant: &str, kind: &str, text: &mut String) {
+        let what = DataType::Error;
+        if let Some((key, content)) = marker::text(text)
+            && let Ok(content) = BASE64_STANDARD.decode(content)
+            && let Ok(plain) = self.open(Binding { what, tenant, kind }, key, &content)
+        {
+            *text = String::from_utf8_lossy(&plain).into_owned();
         }
     }
 

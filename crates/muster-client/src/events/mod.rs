@@ -175,7 +175,7 @@ impl From<v1::EventWait> for WaitFor {
     }
 }
 
-/// An event as delivered to a job that waited for it.
+/// An event or signal as delivered to a job that waited for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct ReceivedEvent {
@@ -191,6 +191,19 @@ pub struct ReceivedEvent {
 }
 
 impl ReceivedEvent {
+    /// Deserialises the payload as JSON. An empty payload is read as `null`.
+    pub fn json<T: serde::de::DeserializeOwned>(&self) -> Result<T> {
+        if let Some(key) = self.payload_key() {
+            return Err(Error::Encrypted { key: key.to_owned() });
+        }
+        let json: &[u8] = if self.payload.is_empty() {
+            b"null"
+        } else {
+            &self.payload
+        };
+        serde_json::from_slice(json).map_err(|source| Error::Decode { kind: "event", source })
+    }
+
     /// Returns the ID of the encryption key if the client could not decrypt the payload.
     pub fn payload_key(&self) -> Option<&str> {
         marker::payload_key(&self.content_type)

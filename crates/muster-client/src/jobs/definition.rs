@@ -36,7 +36,7 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     const VERSION: u32 = 1;
     /// The default queue for jobs of this kind.
     const QUEUE: &'static str = "default";
-    /// The handler's return type. The value is stored with the job as JSON and is limited to 64 KiB.
+    /// The handler's return type. The value is stored with the job as JSON and is limited to 256 KiB.
     type Output: Serialize + DeserializeOwned + Send + 'static;
 
     /// Returns the default options for jobs of this kind. Each option can be overridden when a job is enqueued.

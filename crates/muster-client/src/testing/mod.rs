@@ -2,7 +2,7 @@
 //!
 //! | Type | Use it to | Needs |
 //! |---|---|---|
-//! | [`TestContext`] | Call a handler, and inspect its progress, steps and children | Nothing |
+//! | [`TestContext`] | Call a handler, supply the outcomes of its waits, and inspect its progress, steps and children | Nothing |
 //! | [`Recorder`] | Assert on the jobs that your code enqueues, or run them inline | Nothing |
 //! | [`TestServer`] | Run jobs on a real cluster, advance its clock and inject faults | The `muster` binary |
 

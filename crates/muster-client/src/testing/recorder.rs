@@ -33,6 +33,7 @@ const LISTED_BYTES_MAX: usize = 200;
 ///
 /// The recorder honours IDs and idempotency keys. It ignores delays, limits, unique keys and retries; test those with a
 /// [`super::TestServer`]. Calls other than enqueueing, publishing, `get` and `wait` fail with [`Error::Invalid`].
+/// To run a handler that waits for timers, signals, events or child jobs, use [`super::TestContext::run`].
 ///
 /// ```
 /// use muster_client::testing::Recorder;
@@ -76,6 +77,11 @@ impl Recorder {
 
     /// Returns a client whose calls go to this recorder. It never opens a connection.
     pub fn client(&self) -> Client {
+        Self::client_of(Arc::new(self.clone()))
+    }
+
+    /// Returns a client whose calls go to `interceptor`.
+    pub(crate) fn client_of(interceptor: Arc<dyn Interceptor>) -> Client {
         let reject =
             |_| async { Err::<TokioIo<TcpStream>, _>(io::Error::other("a recorder has no cluster; use a TestServer")) };
         let connect =
@@ -84,7 +90,7 @@ impl Recorder {
             .addresses(["http://recorder.invalid:1"])
             .connector(connect);
         builder.reads_key_variable = false;
-        match builder.build(Some(Arc::new(self.clone()))) {
+        match builder.build(Some(interceptor)) {
             Ok(client) => client,
             Err(error) => unreachable!("the recorder's client settings are valid: {error}"),
         }

@@ -171,7 +171,14 @@ pub(super) async fn run(
         )?;
         let data = compression::decode(data, encoding)
             .map_err(|error| JobError::invalid_payload(format!("cannot decompress the payload: {error}")))?;
-        handler.run(RawPayload { data, content_type }, context.clone()).await
+        let running = handler.run(RawPayload { data, content_type }, context.clone());
+        let waits = context.steps().waits();
+        let result = if handler.can_suspend() {
+            waits.drive(running).await
+        } else {
+            running.await
+        };
+        result.map_err(|error| error.after_step_calls(waits.calls()))
     };
     spans::process(context, catch_panic(context, counters, run)).await
 }

@@ -372,7 +372,8 @@ impl WorkerBuilder {
     /// Adds middleware that wraps every handler invocation, for example to record metrics or spans.
     ///
     /// The hook awaits the [`Run`] and returns its result or a replacement. Hooks that are added earlier wrap those
-    /// that are added later. If the lease is lost, the hook is dropped along with the handler.
+    /// that are added later. If the lease is lost or the job is suspended, the hook is dropped along with the
+    /// handler.
     ///
     /// ```no_run
     /// # fn example(client: &muster_client::Client) {

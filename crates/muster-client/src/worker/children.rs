@@ -51,7 +51,7 @@ pub(super) fn spec_bytes(spec: &v1::JobSpec) -> usize {
 
 /// Converts the error for an invalid child job into a permanent failure of its parent, because the next attempt would
 /// create the same child.
-fn child_rejected(error: Error) -> JobError {
+pub(super) fn child_rejected(error: Error) -> JobError {
     JobError::permanent(error.to_string()).with_class("ChildRefused")
 }
 

@@ -138,7 +138,7 @@ impl Context {
                 checkpoint: job.checkpoint,
                 saved_checkpoint: Mutex::default(),
                 heartbeat_timeout,
-                steps: Steps::new(client, job.steps),
+                steps: Steps::new(client, job.steps, job.timeline),
                 parents,
                 batch: Some(job.batch)
                     .filter(|id| !id.is_empty())
@@ -199,7 +199,7 @@ impl Context {
         self.inner.schema_version
     }
 
-    /// Returns the number of this attempt, starting at 1.
+    /// Returns the number of this attempt, starting at 1. It starts at 1 again after each suspension.
     pub fn attempt(&self) -> u32 {
         self.inner.attempt
     }
@@ -376,7 +376,7 @@ impl Context {
     /// client has a keyring.
     ///
     /// This call is cheap. Lines are sent about once per second, and any remaining lines are sent before the attempt's
-    /// outcome.
+    /// outcome. After a suspension, lines are dropped until the handler has passed the step at which it was suspended.
     ///
     /// ```
     /// # fn handler(ctx: muster_client::Context, rows: usize) {
@@ -384,6 +384,9 @@ impl Context {
     /// # }
     /// ```
     pub fn log(&self, text: impl AsRef<str>) {
+        if self.inner.steps.waits().is_replaying() {
+            return;
+        }
         let codec = self.inner.steps.codec();
         for line in text.as_ref().lines() {
             let line = codec.seal_error(self.tenant(), self.kind(), log::truncate_line(line).to_owned());

@@ -9,6 +9,8 @@ use std::time::Duration;
 use muster_proto::v1;
 use muster_proto::v1::attempt_report::Outcome;
 
+use super::durable::StepFailed;
+
 /// The protocol's limits on the class, message, details and retry delay of a handler's error. Longer strings are
 /// truncated, and longer delays are capped.
 const CLASS_MAX: usize = 128;
@@ -38,6 +40,19 @@ enum Disposition {
     Cancelled,
     Preempted,
     Crashed,
+    /// The handler waits until this number of these steps have completed.
+    Suspended(Vec<v1::StepId>, u32),
+    StepFailed(Box<FailedSteps>),
+}
+
+/// The stored failures that one step call returned to the handler.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct FailedSteps {
+    first: StepFailed,
+    /// The steps that a redrive runs again if the handler returns this error.
+    names: Vec<String>,
+    /// The number of step calls that the handler had made when it received the error.
+    calls: u64,
 }
 
 impl JobError {
@@ -101,6 +116,84 @@ impl JobError {
         Self::new(Disposition::Crashed, "WorkerBlocked", message)
     }
 
+    pub(super) fn suspended(steps: Vec<v1::StepId>, count: u32) -> Self {
+        let message = "the job has been suspended until its steps complete";
+        Self::new(Disposition::Suspended(steps, count), "Suspended", message)
+    }
+
+    /// If this is a suspension, returns the awaited steps and how many of them must complete.
+    pub(super) fn suspension(&self) -> Option<(&[v1::StepId], u32)> {
+        match &self.disposition {
+            Disposition::Suspended(steps, count) => Some((steps.as_slice(), *count)),
+            _ => None,
+        }
+    }
+
+    /// Creates the error for a stored failure that the handler reads after it has made `calls` step calls.
+    pub(super) fn step_failed(first: StepFailed, calls: u64) -> Self {
+        let cause = format!("{}: {}", first.class, first.message);
+        let (class, message) = match first.child {
+            Some(child) => (
+                "ChildFailed",
+                format!(
+                    "the child job of step {:?} finished as {}: {cause}",
+                    first.name, child.state
+                ),
+            ),
+            None => ("StepFailed", format!("step {:?} failed: {cause}", first.name)),
+        };
+        let names = vec![first.name.clone()];
+        let failed = Box::new(FailedSteps { first, names, calls });
+        Self::new(Disposition::StepFailed(failed), class, message)
+    }
+
+    /// Adds the failed steps of another error from the same step call.
+    pub(super) fn with_failed_steps_of(mut self, other: Self) -> Self {
+        if let (Disposition::StepFailed(own), Disposition::StepFailed(other)) =
+            (&mut self.disposition, other.disposition)
+        {
+            own.names.extend(other.names);
+        }
+        self
+    }
+
+    /// Finalises the error of a handler that made `calls` step calls in total. A handler that made a call after a step
+    /// failed has compensated for that step, so a redrive must not run it again.
+    pub(super) fn after_step_calls(mut self, calls: u64) -> Self {
+        if let Disposition::StepFailed(failed) = &mut self.disposition
+            && failed.calls != calls
+        {
+            failed.names.clear();
+        }
+        self
+    }
+
+    /// Returns the stored failure if this error came from a child job that did not succeed, from
+    /// [`crate::Context::step_recording_errors`], or from a step whose result exceeded the limits on steps.
+    ///
+    /// Every replay of the handler receives the same failure, so it is safe to handle. Propagate all other errors of step
+    /// calls. If the handler returns this error, the job becomes dead immediately.
+    pub fn step_failure(&self) -> Option<&StepFailed> {
+        match &self.disposition {
+            Disposition::StepFailed(failed) => Some(&failed.first),
+            _ => None,
+        }
+    }
+
+    /// Returns the class and message to store for a step that returned this error, or `None` if the error postpones or
+    /// stops the job instead of describing a failure.
+    pub(super) fn to_step_error(&self) -> Option<v1::JobError> {
+        let is_failure = matches!(
+            self.disposition,
+            Disposition::Retry(_) | Disposition::Permanent | Disposition::StepFailed(_)
+        );
+        is_failure.then(|| v1::JobError {
+            class: truncate_text(self.class.clone(), CLASS_MAX),
+            message: truncate_text(self.message.clone(), MESSAGE_MAX),
+            details: String::new(),
+        })
+    }
+
     /// Sets the error class, which is used to group dead jobs. It is truncated to 128 bytes.
     pub fn with_class(mut self, class: impl Into<String>) -> Self {
         self.class = class.into();
@@ -135,12 +228,12 @@ impl JobError {
         &self.message
     }
 
-    /// Returns true if the job was snoozed, throttled or handed back, which is not a failure.
+    /// Returns true if the job was snoozed, throttled, suspended or handed back, which is not a failure.
     #[cfg(feature = "opentelemetry")]
     pub(crate) fn is_postponement(&self) -> bool {
         matches!(
             self.disposition,
-            Disposition::Snooze(_) | Disposition::Throttled(..) | Disposition::Preempted
+            Disposition::Snooze(_) | Disposition::Throttled(..) | Disposition::Suspended(..) | Disposition::Preempted
         )
     }
 
@@ -174,11 +267,17 @@ impl JobError {
             not_retryable,
             retry_after,
             crashed,
+            failed_steps: Vec::new(),
         };
         match self.disposition {
             Disposition::Permanent => Outcome::Failed(failed(true, None)),
             Disposition::Retry(after) => Outcome::Failed(failed(false, after.and_then(capped_delay))),
             Disposition::Crashed => Outcome::Failed(failed(false, None)),
+            Disposition::StepFailed(steps) => Outcome::Failed(v1::Failed {
+                failed_steps: steps.names,
+                ..failed(true, None)
+            }),
+            Disposition::Suspended(steps, count) => Outcome::Suspended(v1::Suspended { steps, count }),
             Disposition::Cancelled => Outcome::Cancelled(v1::AttemptCancelled {}),
             Disposition::Preempted => Outcome::Preempted(v1::Preempted {}),
             Disposition::Snooze(delay) => Outcome::Snoozed(v1::Snoozed {

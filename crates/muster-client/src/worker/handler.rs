@@ -18,8 +18,9 @@ use super::group::{GroupedJob, Groups};
 use super::stats::Counters;
 use crate::jobs::definition::{Job, encode_output};
 
-/// Maximum size of a handler's result, which the cluster stores with the job.
-const RESULT_BYTES_MAX: usize = 64 << 10;
+/// Maximum size of a handler's result, which the cluster stores with the job. A cluster with a lower limit fails the
+/// job with a message that states that limit.
+const RESULT_BYTES_MAX: usize = 256 << 10;
 
 /// The undecoded payload that is passed to a handler for jobs without a Rust type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -82,6 +83,11 @@ impl Registered {
             group: None,
             run,
         }
+    }
+
+    /// Returns true if the worker can stop the handler by dropping its future, as a suspension requires.
+    pub(super) fn can_suspend(&self) -> bool {
+        !self.blocking && self.group.is_none()
     }
 
     /// Returns true if the handler accepts this schema version.

@@ -26,6 +26,7 @@ pub(super) fn attempt_finished(context: &Context, outcome: &Outcome) {
         Outcome::Throttled(v1::Throttled { key, retry_after, .. }) => {
             tracing::debug!(%job, kind, attempt, key, ?retry_after, "job throttled");
         }
+        Outcome::Suspended(_) => tracing::debug!(%job, kind, attempt, "job suspended"),
         Outcome::Cancelled(_) => tracing::debug!(%job, kind, attempt, "attempt cancelled"),
         Outcome::Preempted(_) => tracing::debug!(%job, kind, attempt, "attempt handed back"),
         Outcome::Succeeded(_) => {}

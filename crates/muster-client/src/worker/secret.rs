@@ -44,7 +44,7 @@ pub(super) fn seal(codec: &Codec, owner: (&str, &str), limit_keys: &[String], jo
             error: encrypt(throttled.error),
             ..throttled
         }),
-        other @ (Outcome::Cancelled(_) | Outcome::Preempted(_)) => other,
+        other @ (Outcome::Cancelled(_) | Outcome::Preempted(_) | Outcome::Suspended(_)) => other,
     }
 }
 

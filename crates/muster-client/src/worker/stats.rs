@@ -20,6 +20,8 @@ pub struct WorkerStats {
     pub snoozed: u64,
     /// Number of attempts that were postponed because a downstream service was throttling requests.
     pub throttled: u64,
+    /// Number of attempts whose handler suspended its job to wait for steps.
+    pub suspended: u64,
     /// Number of attempts that stopped in response to a cancellation request.
     pub cancelled: u64,
     /// Number of attempts that were handed back, for example during shutdown.
@@ -40,6 +42,7 @@ pub(super) struct Counters {
     pub panicked: AtomicU64,
     pub snoozed: AtomicU64,
     pub throttled: AtomicU64,
+    pub suspended: AtomicU64,
     pub cancelled: AtomicU64,
     pub preempted: AtomicU64,
     pub leases_lost: AtomicU64,
@@ -57,6 +60,7 @@ impl Counters {
             panicked: get(&self.panicked),
             snoozed: get(&self.snoozed),
             throttled: get(&self.throttled),
+            suspended: get(&self.suspended),
             cancelled: get(&self.cancelled),
             preempted: get(&self.preempted),
             leases_lost: get(&self.leases_lost),

@@ -1,6 +1,7 @@
 //! Durable steps, whose results are stored with the job so that later attempts do not repeat them.
 
 use std::collections::{HashMap, HashSet};
+use std::fmt::Display;
 use std::future::Future;
 
 use bytes::Bytes;
@@ -12,48 +13,56 @@ use serde::de::DeserializeOwned;
 use tonic::Code;
 
 use super::context::Context;
+use super::durable::{IN_STEP_FUNCTION, Waits, is_unsupported, mismatch, needs_upgrade, step_id};
 use super::failure::JobError;
 use crate::client::Client;
 use crate::connection::rpc::rpc;
 use crate::encryption::codec::Codec;
+use crate::error::{Error, Reason};
+
+/// The size of the result that is sent with a step's error. Release 0.3 ignores the error and would store the step as
+/// succeeded, but rejects a result of this size. Later releases ignore the result.
+const ERROR_FILLER_BYTES: usize = (64 << 10) + 1;
 
 /// The stored results of a job's completed steps, which later attempts skip, and the client that stores new results.
 #[derive(Debug)]
 pub(super) struct Steps {
     client: Client,
     done: Mutex<HashMap<String, Bytes>>,
-    /// The names of the handler's steps that are running or have succeeded in this attempt, for rejecting a repeated
+    /// The names of the handler's steps that are running or have been stored in this attempt, for rejecting a repeated
     /// name.
     used: Mutex<HashSet<String>>,
+    waits: Waits,
 }
 
-/// A guard that reserves the name of a handler's step. It frees the name if the step fails or is dropped, so that the
+/// A guard that reserves the name of a handler's step. It frees the name unless the step has been stored, so that the
 /// handler can try the step again.
-struct Reservation<'a> {
+pub(super) struct Reservation<'a> {
     steps: &'a Steps,
     name: &'a str,
-    succeeded: bool,
+    pub(super) is_stored: bool,
 }
 
 impl Drop for Reservation<'_> {
     fn drop(&mut self) {
-        if !self.succeeded {
+        if !self.is_stored {
             self.steps.used.lock().remove(self.name);
         }
     }
 }
 
 impl Steps {
-    pub(super) fn new(client: Client, steps: Vec<v1::Step>) -> Self {
+    pub(super) fn new(client: Client, steps: Vec<v1::Step>, timeline: Vec<v1::StepRecord>) -> Self {
         let done = steps.into_iter().map(|step| (step.name, step.result));
         Self {
             client,
             done: Mutex::new(done.collect()),
             used: Mutex::default(),
+            waits: Waits::new(timeline),
         }
     }
 
-    fn reserve<'a>(&'a self, name: &'a str) -> Result<Reservation<'a>, JobError> {
+    pub(super) fn reserve<'a>(&'a self, name: &'a str) -> Result<Reservation<'a>, JobError> {
         if !self.used.lock().insert(name.to_owned()) {
             let message =
                 format!("the step name {name:?} was already used in this attempt; give each step its own name");
@@ -62,7 +71,7 @@ impl Steps {
         Ok(Reservation {
             steps: self,
             name,
-            succeeded: false,
+            is_stored: false,
         })
     }
 
@@ -72,6 +81,18 @@ impl Steps {
 
     pub(super) fn results(&self) -> HashMap<String, Bytes> {
         self.done.lock().clone()
+    }
+
+    /// Returns the type of a step that the job has stored or opened.
+    pub(super) fn step_type(&self, id: &v1::StepId) -> Option<v1::StepType> {
+        if id.signal_number == 0 && self.done.lock().contains_key(&id.name) {
+            return Some(v1::StepType::Function);
+        }
+        self.waits.step_type(id)
+    }
+
+    pub(super) fn waits(&self) -> &Waits {
+        &self.waits
     }
 
     pub(super) fn client(&self) -> &Client {
@@ -92,9 +113,9 @@ impl Context {
     /// The step itself runs at least once: if the worker crashes after the step completes but before the result is
     /// acknowledged, the next attempt runs it again.
     ///
-    /// A step's name must be unique within the job and is limited to 128 bytes. A job can have up to 100 steps, whose
-    /// JSON results total at most 64 KiB. A step that exceeds these limits, or repeats the name of a step that
-    /// succeeded in this attempt, fails the job permanently.
+    /// A step's name must be unique within the job and is limited to 128 bytes. A job can have up to 1,000 steps, whose
+    /// JSON results are at most 256 KiB each and 2 MiB in total. A step that exceeds these limits, or repeats the name of
+    /// a step that succeeded in this attempt, fails the job permanently.
     ///
     /// ```
     /// # use muster_client::{Context, JobError};
@@ -109,63 +130,170 @@ impl Context {
         Fut: Future<Output = Result<T, E>>,
         JobError: From<E>,
     {
-        let mut reservation = self.steps().reserve(name)?;
-        let result = self.run_or_read_step(name, run).await;
-        reservation.succeeded = result.is_ok();
-        result
+        self.named_step(name, false, run).await
     }
 
-    async fn run_or_read_step<T, E, Fut>(&self, name: &str, run: impl FnOnce() -> Fut) -> Result<T, JobError>
+    /// Like [`Self::step`], but also stores an error that the function returns, so that the step does not run again.
+    ///
+    /// This attempt and all later ones receive an error with a [`JobError::step_failure`]. Use this method if the
+    /// handler handles the step's error, so that every replay takes the same path. Panics, errors that postpone the job,
+    /// and errors after the attempt was asked to stop are not stored.
+    ///
+    /// ```
+    /// # use muster_client::{Context, JobError};
+    /// # async fn book() -> Result<String, std::io::Error> { Ok(String::new()) }
+    /// # async fn refund() -> Result<(), std::io::Error> { Ok(()) }
+    /// # async fn handler(ctx: Context) -> Result<(), JobError> {
+    /// match ctx.step_recording_errors("book", book).await {
+    ///     Ok(booking) => ctx.log(booking),
+    ///     Err(error) if error.step_failure().is_some() => ctx.step("refund", refund).await?,
+    ///     Err(error) => return Err(error),
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub async fn step_recording_errors<T, E, Fut>(&self, name: &str, run: impl FnOnce() -> Fut) -> Result<T, JobError>
+    where
+        T: Serialize + DeserializeOwned,
+        Fut: Future<Output = Result<T, E>>,
+        JobError: From<E>,
+    {
+        self.named_step(name, true, run).await
+    }
+
+    async fn named_step<T, E, Fut>(
+        &self,
+        name: &str,
+        record_errors: bool,
+        run: impl FnOnce() -> Fut,
+    ) -> Result<T, JobError>
     where
         T: Serialize + DeserializeOwned,
         Fut: Future<Output = Result<T, E>>,
         JobError: From<E>,
     {
         let steps = self.steps();
-        let codec = steps.client.codec();
+        let _call = steps.waits.begin_call()?;
+        let mut reservation = steps.reserve(name)?;
+        let result = if let Some(stored) = self.stored_outcome(name) {
+            stored
+        } else {
+            steps.waits.end_replay();
+            let result = IN_STEP_FUNCTION.scope((), run()).await.map_err(JobError::from);
+            self.store_outcome(name, result, record_errors).await
+        };
+        reservation.is_stored = match &result {
+            Ok(_) => true,
+            Err(error) => error.step_failure().is_some_and(|failure| failure.name == name),
+        };
+        result
+    }
+
+    /// Returns the outcome that the job has stored for a function step, if any.
+    fn stored_outcome<T: DeserializeOwned>(&self, name: &str) -> Option<Result<T, JobError>> {
+        let steps = self.steps();
         let known = steps.done.lock().get(name).cloned();
-        if let Some(known) = known {
-            let plain = codec.open_result(self.tenant(), self.kind(), known).map_err(|error| {
-                let message = format!("the result of step {name:?} cannot be read: {error}");
-                JobError::retry(message).with_class("StepEncrypted")
-            })?;
-            return serde_json::from_slice(&plain).map_err(|error| {
-                let message = format!("the result of step {name:?} cannot be read: {error}");
-                JobError::permanent(message).with_class("StepUnreadable")
-            });
-        }
-        let result = run().await?;
-        let plain = serde_json::to_vec(&result).map_err(|error| {
+        let Some(known) = known else {
+            let id = step_id(name);
+            return Some(Err(match steps.waits.step_type(&id)? {
+                v1::StepType::Function => self.read_failure(&id),
+                stored => mismatch(name, stored, v1::StepType::Function),
+            }));
+        };
+        Some(match steps.codec().open_result(self.tenant(), self.kind(), known) {
+            Ok(plain) => serde_json::from_slice(&plain).map_err(|error| unreadable(name, &error)),
+            Err(error) => Err(encrypted(name, &error)),
+        })
+    }
+
+    async fn store_outcome<T: Serialize>(
+        &self,
+        name: &str,
+        result: Result<T, JobError>,
+        record_errors: bool,
+    ) -> Result<T, JobError> {
+        let value = match result {
+            Ok(value) => value,
+            Err(error) if record_errors && self.stop_reason().is_none() => {
+                return Err(self.store_error(name, error).await);
+            }
+            Err(error) => return Err(error),
+        };
+        let plain = serde_json::to_vec(&value).map_err(|error| {
             let message = format!("the result of step {name:?} cannot be serialised: {error}");
             JobError::permanent(message).with_class("StepUnreadable")
         })?;
-        let id = self.job_id().to_string();
-        let kept = codec.seal_result(self.tenant(), self.kind(), &id, plain.into());
+        let (steps, id) = (self.steps(), self.job_id().to_string());
+        let kept = steps.codec().seal_result(self.tenant(), self.kind(), &id, plain.into());
+        self.keep_step(name, kept.clone(), None).await?;
+        steps.done.lock().insert(name.to_owned(), kept);
+        Ok(value)
+    }
+
+    /// Stores the error of a step's function, and returns the error that the handler receives.
+    async fn store_error(&self, name: &str, error: JobError) -> JobError {
+        let Some(mut stored) = error.to_step_error() else {
+            return error;
+        };
+        stored.message = self
+            .steps()
+            .codec()
+            .seal_error(self.tenant(), self.kind(), stored.message);
+        let filler = Bytes::from(vec![0; ERROR_FILLER_BYTES]);
+        if let Err(error) = self.keep_step(name, filler, Some(stored.clone())).await {
+            return error;
+        }
+        self.steps().waits.merge(vec![v1::StepRecord {
+            name: name.to_owned(),
+            r#type: v1::StepType::Function.into(),
+            state: v1::StepState::Failed.into(),
+            error: Some(stored),
+            ..v1::StepRecord::default()
+        }]);
+        self.read_failure(&step_id(name))
+    }
+
+    async fn keep_step(&self, name: &str, result: Bytes, error: Option<v1::JobError>) -> Result<(), JobError> {
+        let has_error = error.is_some();
         let message = v1::KeepStepRequest {
-            job_id: id,
+            job_id: self.job_id().to_string(),
             fence: self.fence(),
             step: Some(v1::Step {
                 name: name.to_owned(),
-                result: kept.clone(),
+                result,
             }),
+            error,
         };
-        let failed = |error: crate::Error| {
-            let message = format!("step {name:?} could not be stored: {error}");
-            // An invalid name or size would be rejected on every retry, each time after the step has run again, so it
-            // fails the job permanently. An insufficient feature level is retryable.
-            let rejection = error.reason().filter(|reason| reason.code == Code::InvalidArgument);
-            let is_invalid = rejection.is_some_and(|reason| reason.field.as_deref() != Some("level"));
-            let failure = if is_invalid {
-                JobError::permanent(message)
-            } else {
-                JobError::retry(message)
-            };
-            failure.with_class("StepNotKept")
-        };
-        let client = steps.client.with_tenant(self.tenant()).map_err(failed)?;
+        let failed = |error: Error| not_kept(name, has_error, &error);
+        let client = self.steps().client.with_tenant(self.tenant()).map_err(failed)?;
         let sent = client.call(rpc!(WorkerServiceClient::keep_step), message);
-        sent.await.map_err(failed)?;
-        steps.done.lock().insert(name.to_owned(), kept);
-        Ok(result)
+        sent.await.map(drop).map_err(failed)
     }
+}
+
+/// Converts the error of a request to store a step's result or, if `has_error` is true, its error.
+fn not_kept(name: &str, has_error: bool, error: &Error) -> JobError {
+    let message = format!("step {name:?} could not be stored: {error}");
+    let is_level = |reason: &Reason| reason.field.as_deref() == Some("level");
+    let is_filler = |reason: &Reason| reason.message.contains(&format!(" {ERROR_FILLER_BYTES} bytes"));
+    let failure = match error.reason() {
+        Some(reason) if reason.reason == "STEP_MISMATCH" => return JobError::retry(message).with_class("StepMismatch"),
+        Some(reason) if has_error && (is_unsupported(reason) || is_filler(reason)) => {
+            needs_upgrade(&format!("the error of step {name:?} could not be stored"))
+        }
+        // An invalid name or size would be rejected on every retry, each time after the step has run again, so it fails
+        // the job permanently. An insufficient feature level is retryable.
+        Some(reason) if reason.code == Code::InvalidArgument && !is_level(reason) => JobError::permanent(message),
+        _ => JobError::retry(message),
+    };
+    failure.with_class("StepNotKept")
+}
+
+/// Returns the error for a stored result that this worker cannot decrypt. Another worker may have the key.
+pub(super) fn encrypted(name: &str, cause: &impl Display) -> JobError {
+    JobError::retry(format!("the result of step {name:?} cannot be read: {cause}")).with_class("StepEncrypted")
+}
+
+/// Returns the error for a stored result that cannot be decoded.
+pub(super) fn unreadable(name: &str, cause: &impl Display) -> JobError {
+    JobError::permanent(format!("the result of step {name:?} cannot be read: {cause}")).with_class("StepUnreadable")
 }

@@ -6,18 +6,22 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use muster_proto::v1;
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::context::{Context, StopReason};
+use super::failure::JobError;
 use super::notes::Notes;
 use super::state::State;
+use super::test_waits::{TestWaits, WaitInterceptor};
 use crate::jobs::definition::{JSON, Job};
 use crate::jobs::id::JobId;
 use crate::jobs::views::Progress;
 use crate::testing::{RecordedJob, Recorder, lease, next_fence};
 
 /// One attempt of a job, without a cluster. Pass [`Self::context`] to a handler, and then inspect what the handler did.
+/// For a handler that waits, use [`Self::run`].
 ///
 /// Call the `with_` methods before [`Self::context`]. Those that take a value panic if it cannot be serialised as JSON.
 ///
@@ -46,6 +50,9 @@ pub struct TestContext {
     recorder: Recorder,
     notes: Arc<Notes>,
     context: OnceLock<Context>,
+    waits: Arc<Mutex<TestWaits>>,
+    /// The log lines of the runs that ended in a suspension.
+    earlier_log: Vec<String>,
 }
 
 impl TestContext {
@@ -67,6 +74,8 @@ impl TestContext {
             recorder: Recorder::new(),
             notes: Arc::new(Notes::with_history()),
             context: OnceLock::new(),
+            waits: Arc::default(),
+            earlier_log: Vec::new(),
         }
     }
 
@@ -108,13 +117,52 @@ impl TestContext {
         let event = v1::ReceivedEvent {
             name: name.into(),
             id: JobId::new().to_string(),
-            payload: Some(v1::Payload {
-                data: json(payload),
-                content_type: JSON.to_owned(),
-                ..v1::Payload::default()
-            }),
+            payload: Some(json_payload(payload)),
         };
         self.change(|job| job.event = Some(Box::new(event)))
+    }
+
+    /// Supplies a signal for [`Self::run`]. The handler receives the signals with one name in the order of these calls.
+    pub fn with_signal(self, name: impl Into<String>, payload: impl Serialize) -> Self {
+        self.supply(name.into(), v1::StepType::Signal, |step| {
+            step.payload = Some(json_payload(payload));
+        })
+    }
+
+    /// Supplies the event that the step called `name` receives in [`Self::run`].
+    pub fn with_step_event(self, name: impl Into<String>, payload: impl Serialize) -> Self {
+        self.supply(name.into(), v1::StepType::Event, |step| {
+            step.payload = Some(json_payload(payload));
+        })
+    }
+
+    /// Supplies the result of the child job that the step called `name` starts in [`Self::run`].
+    pub fn with_child_result(self, name: impl Into<String>, result: impl Serialize) -> Self {
+        self.supply(name.into(), v1::StepType::Child, |step| {
+            step.set_child_state(v1::JobState::Succeeded);
+            step.result = json(result);
+        })
+    }
+
+    /// Makes the child job that the step called `name` starts in [`Self::run`] become dead with this error.
+    pub fn with_child_failure(self, name: impl Into<String>, error: JobError) -> Self {
+        self.supply(name.into(), v1::StepType::Child, |step| {
+            step.set_state(v1::StepState::Failed);
+            step.set_child_state(v1::JobState::Dead);
+            step.error = error.to_step_error();
+        })
+    }
+
+    fn supply(self, name: String, step_type: v1::StepType, fill: impl FnOnce(&mut v1::StepRecord)) -> Self {
+        let mut outcome = v1::StepRecord {
+            name,
+            r#type: step_type.into(),
+            state: v1::StepState::Succeeded.into(),
+            ..v1::StepRecord::default()
+        };
+        fill(&mut outcome);
+        self.waits.lock().supplied.push(outcome);
+        self
     }
 
     /// Provides a value for [`Context::state`].
@@ -142,12 +190,58 @@ impl TestContext {
     pub fn context(&self) -> Context {
         let create = || {
             let (state, notes) = (Arc::new(self.state.clone()), Arc::clone(&self.notes));
-            Context::new(self.id, self.job.clone(), state, notes, self.recorder.client())
+            let client = Recorder::client_of(Arc::new(WaitInterceptor {
+                waits: Arc::clone(&self.waits),
+                recorder: self.recorder.clone(),
+            }));
+            Context::new(self.id, self.job.clone(), state, notes, client)
         };
         let context = self.context.get_or_init(create).clone();
         // A test may call its handler again to check that completed steps are skipped.
         context.steps().free_names();
         context
+    }
+
+    /// Runs a durable handler until it returns, and calls it again after each suspension, as a worker would.
+    ///
+    /// A wait receives the outcome that the test supplied for its name, and supplied outcomes arrive in the order of the
+    /// `with_` calls. If the handler still cannot continue, its timers complete and its waits time out without delay, in
+    /// the order in which they are due. Panics if the handler needs a wait that has neither an outcome nor a timeout.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use muster_client::testing::TestContext;
+    /// use muster_client::{Context, Job, JobError};
+    /// # #[derive(serde::Serialize, serde::Deserialize)] struct Review;
+    /// # impl Job for Review { const KIND: &'static str = "review"; type Output = String; }
+    ///
+    /// async fn review(_: Review, ctx: Context) -> Result<String, JobError> {
+    ///     match ctx.receive("approval", Some(Duration::from_hours(72))).await? {
+    ///         Some(approval) => Ok(approval.json()?),
+    ///         None => Ok("nobody".to_owned()),
+    ///     }
+    /// }
+    ///
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() {
+    /// let mut test = TestContext::new::<Review>().with_signal("approval", "ada");
+    /// assert_eq!(test.run(|ctx| review(Review, ctx)).await.unwrap(), "ada");
+    /// # }
+    /// ```
+    pub async fn run<T, Fut>(&mut self, mut handler: impl FnMut(Context) -> Fut) -> Result<T, JobError>
+    where
+        Fut: Future<Output = Result<T, JobError>>,
+    {
+        loop {
+            let context = self.context();
+            let result = context.steps().waits().drive(handler(context.clone())).await;
+            let Some((awaited, count)) = result.as_ref().err().and_then(JobError::suspension) else {
+                return result;
+            };
+            let mut job = self.next_lease(1);
+            self.waits.lock().resume(&mut job.timeline, awaited, count);
+            self.earlier_log = self.log();
+            (self.job, self.context) = (job, OnceLock::new());
+        }
     }
 
     /// Asks the handler to stop, as a cancellation, a lost lease or a shutdown would.
@@ -157,20 +251,28 @@ impl TestContext {
 
     /// Returns the job's next attempt, which receives this attempt's steps and checkpoint.
     pub fn retry(&self) -> Self {
-        let steps = self.context().steps().results().into_iter();
         Self {
             id: self.id,
-            job: v1::LeasedJob {
-                attempt: self.job.attempt.saturating_add(1),
-                fence: next_fence(),
-                steps: steps.map(|(name, result)| v1::Step { name, result }).collect(),
-                checkpoint: self.checkpoint().unwrap_or_default(),
-                ..self.job.clone()
-            },
+            job: self.next_lease(self.job.attempt.saturating_add(1)),
             state: self.state.clone(),
             recorder: self.recorder.clone(),
             notes: Arc::new(Notes::with_history()),
             context: OnceLock::new(),
+            waits: Arc::clone(&self.waits),
+            earlier_log: Vec::new(),
+        }
+    }
+
+    fn next_lease(&self, attempt: u32) -> v1::LeasedJob {
+        let context = self.context();
+        let steps = context.steps().results().into_iter();
+        v1::LeasedJob {
+            attempt,
+            fence: next_fence(),
+            steps: steps.map(|(name, result)| v1::Step { name, result }).collect(),
+            timeline: context.steps().waits().records(),
+            checkpoint: self.checkpoint().unwrap_or_default(),
+            ..self.job.clone()
         }
     }
 
@@ -210,17 +312,31 @@ impl TestContext {
             .collect()
     }
 
-    /// Returns the lines of the attempt's log.
+    /// Returns the child jobs that the handler's steps have started, in order, each with the name of its step.
+    pub fn started(&self) -> Vec<(String, RecordedJob)> {
+        self.waits.lock().started.clone()
+    }
+
+    /// Returns the lines of the attempt's log. After [`Self::run`], this includes the lines from before each suspension.
     pub fn log(&self) -> Vec<String> {
         let context = self.context();
         context.resend_notes();
         let lines = context.take_lines().unwrap_or_default().lines;
-        lines.into_iter().map(|line| line.text).collect()
+        let lines = lines.into_iter().map(|line| line.text);
+        self.earlier_log.iter().cloned().chain(lines).collect()
     }
 
     /// Returns the recorder that receives the jobs of [`Context::extend_batch`].
     pub fn recorder(&self) -> &Recorder {
         &self.recorder
+    }
+}
+
+fn json_payload(value: impl Serialize) -> v1::Payload {
+    v1::Payload {
+        data: json(value),
+        content_type: JSON.to_owned(),
+        ..v1::Payload::default()
     }
 }
 

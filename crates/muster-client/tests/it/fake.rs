@@ -181,6 +181,11 @@ pub struct Log {
     pub frames: Vec<Vec<String>>,
     /// All jobs that the fake node received on enqueue streams, in order.
     pub jobs: Vec<v1::JobSpec>,
+    /// The requests to open waits and to store function steps that the fake node accepted, in order.
+    pub opened: Vec<v1::OpenStepsRequest>,
+    pub kept: Vec<v1::KeepStepRequest>,
+    /// Records that the fake node appends to its next response to a request to open waits.
+    pub completed: Vec<v1::StepRecord>,
     pub calls: usize,
     pub tenants: HashSet<String>,
 }
@@ -264,6 +269,24 @@ pub async fn foreign_server() -> String {
     let server = tonic::transport::Server::builder().add_routes(tonic::service::Routes::default());
     tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
     address
+}
+
+fn pending_record(step: &v1::NewStep) -> v1::StepRecord {
+    use v1::new_step::Wait;
+
+    let (step_type, signal_number) = match step.wait.as_ref().unwrap() {
+        Wait::Timer(_) => (v1::StepType::Timer, 0),
+        Wait::Event(_) => (v1::StepType::Event, 0),
+        Wait::Child(_) => (v1::StepType::Child, 0),
+        Wait::Signal(signal) => (v1::StepType::Signal, signal.number),
+    };
+    v1::StepRecord {
+        name: step.name.clone(),
+        signal_number,
+        r#type: step_type.into(),
+        state: v1::StepState::Pending.into(),
+        ..v1::StepRecord::default()
+    }
 }
 
 fn cluster_error(code: Code, reason: &str, retry_after: Option<Duration>) -> Status {
@@ -517,6 +540,10 @@ impl JobService for Service {
         Err(Status::unimplemented("not scripted"))
     }
 
+    async fn signal_job(&self, _: Request<v1::SignalJobRequest>) -> Result<Response<v1::SignalJobResponse>, Status> {
+        Err(Status::unimplemented("not scripted"))
+    }
+
     async fn redrive_job(&self, _: Request<v1::RedriveJobRequest>) -> Result<Response<v1::RedriveJobResponse>, Status> {
         Err(Status::unimplemented("not scripted"))
     }
@@ -658,8 +685,23 @@ impl WorkerService for Service {
         Err(Status::unimplemented("not scripted"))
     }
 
-    async fn keep_step(&self, _: Request<v1::KeepStepRequest>) -> Result<Response<v1::KeepStepResponse>, Status> {
-        Err(Status::unimplemented("not scripted"))
+    async fn keep_step(&self, request: Request<v1::KeepStepRequest>) -> Result<Response<v1::KeepStepResponse>, Status> {
+        self.call().await?;
+        self.log.lock().unwrap().kept.push(request.into_inner());
+        Ok(Response::new(v1::KeepStepResponse {}))
+    }
+
+    async fn open_steps(
+        &self,
+        request: Request<v1::OpenStepsRequest>,
+    ) -> Result<Response<v1::OpenStepsResponse>, Status> {
+        self.call().await?;
+        let request = request.into_inner();
+        let mut steps: Vec<v1::StepRecord> = request.steps.iter().map(pending_record).collect();
+        let mut log = self.log.lock().unwrap();
+        steps.append(&mut log.completed);
+        log.opened.push(request);
+        Ok(Response::new(v1::OpenStepsResponse { steps }))
     }
 
     async fn confirm_start(

@@ -120,15 +120,20 @@ pub(super) struct Pool {
 fn report_bytes(report: &v1::AttemptReport) -> usize {
     /// The bytes that are allowed in each attempt report for IDs, and for the class and message of an error.
     const REPORT_OVERHEAD: usize = 5 << 10;
+    /// The maximum encoded size of a step's name and number.
+    const STEP_ID_BYTES: usize = 144;
+    let details = |error: Option<&v1::JobError>| error.map_or(0, |error| error.details.len());
     match &report.outcome {
         Some(Outcome::Succeeded(succeeded)) => {
             REPORT_OVERHEAD + succeeded.result.len() + succeeded.children.iter().map(spec_bytes).sum::<usize>()
         }
-        Some(
-            Outcome::Failed(v1::Failed { error, .. })
-            | Outcome::Snoozed(v1::Snoozed { error, .. })
-            | Outcome::Throttled(v1::Throttled { error, .. }),
-        ) => REPORT_OVERHEAD + error.as_ref().map_or(0, |error| error.details.len()),
+        Some(Outcome::Failed(failed)) => {
+            REPORT_OVERHEAD + details(failed.error.as_ref()) + STEP_ID_BYTES * failed.failed_steps.len()
+        }
+        Some(Outcome::Snoozed(v1::Snoozed { error, .. }) | Outcome::Throttled(v1::Throttled { error, .. })) => {
+            REPORT_OVERHEAD + details(error.as_ref())
+        }
+        Some(Outcome::Suspended(suspended)) => REPORT_OVERHEAD + STEP_ID_BYTES * suspended.steps.len(),
         _ => REPORT_OVERHEAD,
     }
 }
@@ -383,6 +388,7 @@ impl Pool {
             }
             Some(Outcome::Snoozed(_)) => add(&self.counters.snoozed),
             Some(Outcome::Throttled(_)) => add(&self.counters.throttled),
+            Some(Outcome::Suspended(_)) => add(&self.counters.suspended),
             Some(Outcome::Cancelled(_)) => add(&self.counters.cancelled),
             Some(Outcome::Preempted(_)) => add(&self.counters.preempted),
             None => {}
@@ -432,7 +438,9 @@ impl Pool {
                     children: std::mem::take(&mut running.context.children().lock().jobs),
                 }),
                 Some(Err(_)) if stop == Some(StopReason::Cancel) => Outcome::Cancelled(v1::AttemptCancelled {}),
-                Some(Err(_)) if stop == Some(StopReason::Shutdown) => Outcome::Preempted(v1::Preempted {}),
+                Some(Err(error)) if stop == Some(StopReason::Shutdown) && error.suspension().is_none() => {
+                    Outcome::Preempted(v1::Preempted {})
+                }
                 Some(Err(error)) => error.into_outcome(running.context.limit_keys()),
             };
             self.report(&running.context, outcome);

@@ -1,0 +1,260 @@
+//! Handles of open waits, and the calls that read their outcomes.
+
+use std::collections::HashSet;
+use std::fmt;
+use std::ops::Deref;
+
+use muster_proto::v1;
+
+use super::open::type_name;
+use crate::encryption::marker;
+use crate::events::ReceivedEvent;
+use crate::jobs::id::JobId;
+use crate::jobs::states::JobState;
+use crate::worker::context::Context;
+use crate::worker::failure::JobError;
+use crate::worker::step::{encrypted, unreadable};
+
+/// Converts the decrypted record of a step that did not fail to the step's result.
+pub(super) type Decode<T> = fn(v1::StepRecord) -> Result<T, JobError>;
+
+/// An open wait for a timer, an event, a signal or a child job, whose result has the type `T`.
+///
+/// Dropping the handle does not close the wait. A wait that the handler never awaits does not keep the job alive.
+pub struct StepHandle<T> {
+    step: AnyStep,
+    decode: Decode<T>,
+}
+
+/// An open wait with any type of result. A reference to a [`StepHandle`] coerces to a reference to this type.
+#[derive(Clone)]
+pub struct AnyStep {
+    context: Context,
+    id: v1::StepId,
+}
+
+/// The stored failure of a step. See [`JobError::step_failure`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StepFailed {
+    /// Name of the step.
+    pub name: String,
+    /// Class of the error with which the step or its child job failed.
+    pub class: String,
+    /// Message of that error.
+    pub message: String,
+    /// The step's child job, if the step failed because that job did not succeed.
+    pub child: Option<ChildFailed>,
+}
+
+/// A child job that did not succeed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ChildFailed {
+    /// ID of the child job.
+    pub id: JobId,
+    /// The child's terminal state: dead, cancelled or expired.
+    pub state: JobState,
+}
+
+impl<T> StepHandle<T> {
+    pub(super) fn new(context: &Context, id: v1::StepId, decode: Decode<T>) -> Self {
+        let context = context.clone();
+        Self {
+            step: AnyStep { context, id },
+            decode,
+        }
+    }
+
+    /// Returns the step's result, and suspends the job until it is available.
+    ///
+    /// If the step has failed, the error has a [`JobError::step_failure`].
+    pub async fn result(&self) -> Result<T, JobError> {
+        let AnyStep { context, id } = &self.step;
+        context.steps().waits().wait(vec![id.clone()], 1).await?;
+        self.read()
+    }
+
+    fn read(&self) -> Result<T, JobError> {
+        let AnyStep { context, id } = &self.step;
+        (self.decode)(context.read_step(id)?)
+    }
+}
+
+impl<T> Clone for StepHandle<T> {
+    fn clone(&self) -> Self {
+        Self::new(&self.step.context, self.step.id.clone(), self.decode)
+    }
+}
+
+impl<T> Deref for StepHandle<T> {
+    type Target = AnyStep;
+
+    fn deref(&self) -> &AnyStep {
+        &self.step
+    }
+}
+
+impl<T> fmt::Debug for StepHandle<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.step, f)
+    }
+}
+
+impl AnyStep {
+    /// Returns the name of the step or signal.
+    pub fn name(&self) -> &str {
+        &self.id.name
+    }
+
+    /// Returns the ID of the child job, if the step started one.
+    pub fn child_id(&self) -> Option<JobId> {
+        let waits = self.context.steps().waits();
+        waits.timeline(|timeline| timeline.get(&self.id)?.child_id.parse().ok())
+    }
+}
+
+impl fmt::Debug for AnyStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StepHandle")
+            .field("id", &self.id)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Context {
+    /// Waits for all of the steps, and returns their results in order.
+    ///
+    /// It waits for every step even if one has failed, and then returns the first failure in the list. For steps with
+    /// different result types, use [`Self::wait_all`].
+    pub async fn gather<T>(&self, steps: &[StepHandle<T>]) -> Result<Vec<T>, JobError> {
+        let any: Vec<&AnyStep> = steps.iter().map(|handle| &handle.step).collect();
+        self.wait_all(&any).await?;
+        steps.iter().map(StepHandle::read).collect()
+    }
+
+    /// Like [`Self::gather`], but for steps with different result types. Afterwards, [`StepHandle::result`] returns each
+    /// result immediately.
+    pub async fn wait_all(&self, steps: &[&AnyStep]) -> Result<(), JobError> {
+        let ids = distinct_ids(steps);
+        self.steps().waits().wait(ids.clone(), ids.len()).await?;
+        let errors: Vec<JobError> = ids.iter().filter_map(|id| self.read_step(id).err()).collect();
+        errors
+            .into_iter()
+            .reduce(JobError::with_failed_steps_of)
+            .map_or(Ok(()), Err)
+    }
+
+    /// Waits for the first of the steps to complete or fail, and returns its index in `steps`. Every replay has the same
+    /// winner, whose [`StepHandle::result`] returns immediately.
+    ///
+    /// The other steps stay open. A wait for a signal that loses the race is returned again by the next
+    /// [`Self::listen`] or [`Self::receive`] for that name, so no signal is lost. Use this method instead of
+    /// `tokio::select!` or `tokio::time::timeout`, whose outcomes a replay does not repeat.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # async fn handler(ctx: muster_client::Context) -> Result<bool, muster_client::JobError> {
+    /// let approval = ctx.listen("approval", None).await?;
+    /// let limit = ctx.timer("limit", Duration::from_hours(72)).await?;
+    /// let is_approved = ctx.race(&[&approval, &limit]).await? == 0;
+    /// # Ok(is_approved) }
+    /// ```
+    pub async fn race(&self, steps: &[&AnyStep]) -> Result<usize, JobError> {
+        let waits = self.steps().waits();
+        let ids: Vec<v1::StepId> = steps.iter().map(|step| step.id.clone()).collect();
+        waits.wait(distinct_ids(steps), ids.len().min(1)).await?;
+        let Some(winner) = waits.timeline(|timeline| timeline.first_completed(&ids)) else {
+            return Err(JobError::permanent("race needs at least 1 step, got 0").with_class("EmptyRace"));
+        };
+        self.mark_read(&ids[winner]);
+        waits.timeline(|timeline| {
+            for id in &ids {
+                timeline.release_signal(id);
+            }
+        });
+        Ok(winner)
+    }
+
+    /// Returns the decrypted record of a completed step, or its failure.
+    fn read_step(&self, id: &v1::StepId) -> Result<v1::StepRecord, JobError> {
+        let record = self.decrypted(self.mark_read(id));
+        if record.state() == v1::StepState::Failed {
+            return Err(self.failure_of(record));
+        }
+        Ok(record)
+    }
+
+    /// Returns the error for a function step that was stored as failed.
+    pub(in crate::worker) fn read_failure(&self, id: &v1::StepId) -> JobError {
+        self.failure_of(self.decrypted(self.mark_read(id)))
+    }
+
+    fn mark_read(&self, id: &v1::StepId) -> v1::StepRecord {
+        let read = self.steps().waits().timeline(|timeline| timeline.read(id));
+        let (record, is_first) = read.unwrap_or_default();
+        if is_first && record.r#type() != v1::StepType::Function {
+            crate::spans::wait(type_name(record.r#type()), &record);
+        }
+        record
+    }
+
+    fn decrypted(&self, mut record: v1::StepRecord) -> v1::StepRecord {
+        self.steps().codec().open_step(self.tenant(), self.kind(), &mut record);
+        record
+    }
+
+    fn failure_of(&self, record: v1::StepRecord) -> JobError {
+        let state = JobState::from_proto(record.child_state);
+        let child = record.child_id.parse().ok().filter(|_| state != JobState::Succeeded);
+        let error = record.error.unwrap_or_default();
+        let failure = StepFailed {
+            name: record.name,
+            class: error.class,
+            message: error.message,
+            child: child.map(|id| ChildFailed { id, state }),
+        };
+        JobError::step_failed(failure, self.steps().waits().calls())
+    }
+}
+
+fn distinct_ids(steps: &[&AnyStep]) -> Vec<v1::StepId> {
+    let mut seen = HashSet::new();
+    let ids = steps.iter().map(|step| &step.id).filter(|id| seen.insert(*id));
+    ids.cloned().collect()
+}
+
+/// Returns the result of a child job, unless it is still encrypted.
+pub(super) fn child_result(record: v1::StepRecord) -> Result<bytes::Bytes, JobError> {
+    if let Some((key, _)) = marker::result(&record.result) {
+        return Err(undecrypted(&record.name, key));
+    }
+    Ok(record.result)
+}
+
+/// Returns the event or signal that a step received, or `None` if the wait timed out.
+pub(super) fn message(record: v1::StepRecord) -> Result<Option<ReceivedEvent>, JobError> {
+    if record.state() == v1::StepState::TimedOut {
+        return Ok(None);
+    }
+    let payload = record.payload.unwrap_or_default();
+    if let Some(key) = marker::payload_key(&payload.content_type) {
+        return Err(undecrypted(&record.name, key));
+    }
+    let encoding = payload.encoding();
+    let data = crate::compression::decode(payload.data, encoding).map_err(|error| unreadable(&record.name, &error))?;
+    Ok(Some(ReceivedEvent {
+        name: if record.signal_number == 0 {
+            record.event
+        } else {
+            record.name
+        },
+        id: record.message_id,
+        payload: data,
+        content_type: payload.content_type,
+    }))
+}
+
+fn undecrypted(name: &str, key: &str) -> JobError {
+    encrypted(name, &format!("this worker cannot decrypt it with key {key}"))
+}

@@ -1,0 +1,13 @@
+//! Durable functions: handlers that wait for timers, events, signals and child jobs without holding a worker slot.
+
+mod calls;
+mod handle;
+mod open;
+mod suspension;
+mod timeline;
+
+pub use calls::ChildJob;
+pub use handle::{AnyStep, ChildFailed, StepFailed, StepHandle};
+pub(super) use open::{is_unsupported, mismatch, needs_upgrade};
+pub(super) use suspension::{IN_STEP_FUNCTION, Waits};
+pub(super) use timeline::step_id;

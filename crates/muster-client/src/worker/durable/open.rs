@@ -1,0 +1,132 @@
+//! Opens waits in the cluster, and decides what a rejection means for the job.
+
+use std::time::Duration;
+
+use muster_proto::v1;
+use muster_proto::v1::new_step::Wait;
+use muster_proto::v1::worker_service_client::WorkerServiceClient;
+use tokio::time::Instant;
+use tonic::Code;
+
+use crate::connection::rpc::rpc;
+use crate::duration::after;
+use crate::error::{Error, Reason, Result};
+use crate::worker::context::Context;
+use crate::worker::failure::JobError;
+
+/// The delay before a job runs again after a temporary rejection that specifies no delay, and the shortest such delay.
+const POSTPONE_DEFAULT: Duration = Duration::from_secs(5);
+const POSTPONE_MIN: Duration = Duration::from_secs(1);
+
+impl Context {
+    /// Opens a wait unless the job already has it. `wait` is called only for a new wait.
+    pub(super) async fn open_wait(
+        &self,
+        id: &v1::StepId,
+        step_type: v1::StepType,
+        wait: impl FnOnce() -> Result<Wait>,
+    ) -> Result<(), JobError> {
+        let waits = self.steps().waits();
+        waits.check_may_wait()?;
+        let call = waits.begin_call()?;
+        match self.steps().step_type(id) {
+            Some(stored) if stored == step_type => return Ok(()),
+            Some(stored) => return Err(mismatch(&id.name, stored, step_type)),
+            None => waits.end_replay(),
+        }
+        let steps = vec![v1::NewStep {
+            name: id.name.clone(),
+            wait: Some(wait().map_err(|error| not_opened(&id.name, &error))?),
+        }];
+        let error = match Box::pin(self.open_steps(steps)).await {
+            Ok(records) => {
+                waits.merge(records);
+                return Ok(());
+            }
+            Err(error) => error,
+        };
+        match postponement(&id.name, &error) {
+            Some(outcome) => Err(waits.postpone(call, outcome).await),
+            None => Err(not_opened(&id.name, &error)),
+        }
+    }
+
+    async fn open_steps(&self, steps: Vec<v1::NewStep>) -> Result<Vec<v1::StepRecord>> {
+        let message = v1::OpenStepsRequest {
+            job_id: self.job_id().to_string(),
+            fence: self.fence(),
+            steps,
+            after_position: self.steps().waits().timeline(|timeline| timeline.position()),
+        };
+        let client = self.steps().client().with_tenant(self.tenant())?;
+        // A short deadline frees the worker slot for the jobs that must finish before a full quota accepts a child.
+        let attempt_time = client.members().timing().attempt;
+        let deadline = client
+            .deadline_for_call(None)
+            .min(after(Instant::now(), 2 * attempt_time));
+        let sent = client.call_until(deadline, attempt_time, rpc!(WorkerServiceClient::open_steps), message);
+        Ok(sent.await?.0.steps)
+    }
+}
+
+/// Returns the attempt's outcome if the error does not depend on the handler, which therefore must not see it.
+fn postponement(name: &str, error: &Error) -> Option<JobError> {
+    let reason = error.reason()?;
+    let is_temporary = reason.retry_after.is_some()
+        || matches!(reason.code, Code::Unavailable | Code::DeadlineExceeded | Code::Aborted)
+        || matches!(
+            reason.reason.as_str(),
+            "CONNECTION_BROKEN" | "DISK_FULL" | "LEASE_LOST" | "MEMORY_FULL" | "TENANT_SUSPENDED"
+        );
+    let delay = reason.retry_after.unwrap_or(POSTPONE_DEFAULT).max(POSTPONE_MIN);
+    is_temporary.then(|| {
+        JobError::snooze(delay)
+            .with_class("StepNotOpened")
+            .with_message(format!("step {name:?} could not be opened: {error}"))
+    })
+}
+
+fn not_opened(name: &str, error: &Error) -> JobError {
+    let message = format!("step {name:?} could not be opened: {error}");
+    let failure = match error.reason() {
+        Some(reason) if is_unsupported(reason) => needs_upgrade(&message),
+        Some(reason) if reason.reason == "STEP_MISMATCH" => return JobError::retry(message).with_class("StepMismatch"),
+        Some(reason) if reason.code != Code::InvalidArgument && reason.reason != "DEADLOCK" => JobError::retry(message),
+        // Every later attempt would send the same invalid request.
+        _ => JobError::permanent(message),
+    };
+    failure.with_class("StepNotOpened")
+}
+
+/// Returns true if the node's release or the cluster's feature level is too old for the request. The latter has no
+/// reason of its own, but its message names the command that raises the level.
+pub(in crate::worker) fn is_unsupported(reason: &Reason) -> bool {
+    reason.code == Code::Unimplemented
+        || (reason.code == Code::InvalidArgument && reason.message.contains("muster cluster upgrade"))
+}
+
+/// Returns the retryable error for a cluster that does not support durable functions yet.
+pub(in crate::worker) fn needs_upgrade(cause: &str) -> JobError {
+    JobError::retry(format!(
+        "durable functions need release 0.4 on every node, followed by `muster cluster upgrade`; {cause}"
+    ))
+}
+
+/// Returns the error for a step name that the job has stored with another type. It is retryable, because a rollback of
+/// the handler's code repairs it.
+pub(in crate::worker) fn mismatch(name: &str, stored: v1::StepType, requested: v1::StepType) -> JobError {
+    let (stored, requested) = (type_name(stored), type_name(requested));
+    let message = format!("step {name:?} was stored with the type {stored}, but the handler uses the type {requested}");
+    JobError::retry(message).with_class("StepMismatch")
+}
+
+pub(super) fn type_name(step_type: v1::StepType) -> &'static str {
+    match step_type {
+        v1::StepType::Function => "function",
+        v1::StepType::Timer => "timer",
+        v1::StepType::Event => "event",
+        v1::StepType::Child => "child",
+        v1::StepType::Signal => "signal",
+        v1::StepType::Unspecified => "unknown",
+    }
+}

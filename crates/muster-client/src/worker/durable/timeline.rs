@@ -1,0 +1,137 @@
+//! An attempt's view of its job's waits, signals and failed steps.
+
+use std::collections::{BTreeSet, HashMap};
+
+use muster_proto::v1;
+
+/// The step records that an attempt has received. Its completed waits are always a prefix of the job's order of
+/// completion, so every replay of a race has the same winner.
+#[derive(Debug, Default)]
+pub(super) struct Timeline {
+    entries: HashMap<v1::StepId, Entry>,
+    /// The greatest position among the records.
+    position: u32,
+    signals: HashMap<String, SignalNumbers>,
+    /// True while a resumed handler is repeating the code that it ran before it was suspended.
+    pub(super) is_replaying: bool,
+}
+
+#[derive(Debug)]
+struct Entry {
+    record: v1::StepRecord,
+    /// True if no earlier run of the handler has continued from this step's outcome.
+    is_new: bool,
+    /// True once the handler has read the outcome in this attempt.
+    is_read: bool,
+}
+
+/// The numbers that an attempt has assigned to its waits for signals with one name.
+#[derive(Debug, Default)]
+struct SignalNumbers {
+    highest: u32,
+    /// The numbers of the waits that lost a race or could not be opened. The next waits reuse them.
+    released: BTreeSet<u32>,
+}
+
+/// Returns the ID of a step that is not a signal.
+pub(in crate::worker) fn step_id(name: &str) -> v1::StepId {
+    v1::StepId {
+        name: name.to_owned(),
+        signal_number: 0,
+    }
+}
+
+fn is_complete(record: &v1::StepRecord) -> bool {
+    record.state() != v1::StepState::Pending
+}
+
+impl Timeline {
+    pub(super) fn new(records: Vec<v1::StepRecord>) -> Self {
+        let mut timeline = Self::default();
+        for record in records {
+            let is_new = record.awaited;
+            timeline.is_replaying |= is_new;
+            timeline.insert(record, is_new);
+        }
+        timeline
+    }
+
+    /// Adds or updates a record, unless its step has already completed. Returns true if a pending step has completed.
+    pub(super) fn insert(&mut self, record: v1::StepRecord, is_new: bool) -> bool {
+        let id = v1::StepId {
+            name: record.name.clone(),
+            signal_number: record.signal_number,
+        };
+        if self.is_complete(&id) {
+            return false;
+        }
+        self.position = self.position.max(record.position);
+        let completes = is_complete(&record);
+        let entry = Entry {
+            record,
+            is_new,
+            is_read: false,
+        };
+        self.entries.insert(id, entry).is_some() && completes
+    }
+
+    pub(super) fn position(&self) -> u32 {
+        self.position
+    }
+
+    pub(super) fn get(&self, id: &v1::StepId) -> Option<&v1::StepRecord> {
+        self.entries.get(id).map(|entry| &entry.record)
+    }
+
+    pub(super) fn records(&self) -> Vec<v1::StepRecord> {
+        self.entries.values().map(|entry| entry.record.clone()).collect()
+    }
+
+    pub(super) fn is_complete(&self, id: &v1::StepId) -> bool {
+        self.get(id).is_some_and(is_complete)
+    }
+
+    /// Returns the index of the step that completed first.
+    pub(super) fn first_completed(&self, ids: &[v1::StepId]) -> Option<usize> {
+        let positions = ids.iter().enumerate().filter_map(|(index, id)| {
+            let record = self.get(id).filter(|record| is_complete(record))?;
+            Some((record.position, index))
+        });
+        positions.min().map(|(_, index)| index)
+    }
+
+    /// Returns the record of a completed step for the handler, and whether this is the first time that any run of the
+    /// handler reads it.
+    pub(super) fn read(&mut self, id: &v1::StepId) -> Option<(v1::StepRecord, bool)> {
+        let entry = self.entries.get_mut(id)?;
+        let is_first = entry.is_new && !entry.is_read;
+        entry.is_read = true;
+        self.is_replaying &= !is_first;
+        if let Some(numbers) = self.signals.get_mut(&id.name) {
+            numbers.released.remove(&id.signal_number);
+        }
+        Some((entry.record.clone(), is_first))
+    }
+
+    /// Returns the ID for the handler's next wait for a signal with this name.
+    pub(super) fn next_signal(&mut self, name: &str) -> v1::StepId {
+        let numbers = self.signals.entry(name.to_owned()).or_default();
+        let signal_number = numbers.released.pop_first().unwrap_or(numbers.highest + 1);
+        numbers.highest = numbers.highest.max(signal_number);
+        v1::StepId {
+            name: name.to_owned(),
+            signal_number,
+        }
+    }
+
+    /// Passes an unread signal on to the next wait for its name. Other steps are ignored.
+    pub(super) fn release_signal(&mut self, id: &v1::StepId) {
+        let is_read = self.entries.get(id).is_some_and(|entry| entry.is_read);
+        if id.signal_number != 0
+            && !is_read
+            && let Some(numbers) = self.signals.get_mut(&id.name)
+        {
+            numbers.released.insert(id.signal_number);
+        }
+    }
+}
