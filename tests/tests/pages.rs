@@ -151,13 +151,14 @@ fn pages_referenced_from_source_exist() {
 }
 
 /// A code block that follows an HTML comment with a path must equal that file, so that the code that readers copy is
-/// known to compile.
+/// known to work.
 #[test]
 fn manual_code_samples_match_compiled_files() {
     let mut found = 0;
     for (page, text) in pages() {
         for block in text.split("<!-- ").skip(1) {
-            let Some((file, rest)) = block.split_once(" -->\n```rust") else {
+            let rust = block.split_once(" -->\n```rust");
+            let Some((file, rest)) = rust.or_else(|| block.split_once(" -->\n```python")) else {
                 continue;
             };
             let code = rest
