@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use muster_client::{Enqueued, Error, EventRule, JobId, JobSearch, JobState, ListJobs, NewRedrive, RawJob};
+use muster_client::{Enqueued, Error, EventRule, JobId, JobSearch, JobState, ListJobs, NewRedrive, RawJob, Signal};
 use muster_core::{JobSpec, LimitLevel};
 use muster_proto::v1;
 use muster_sim::history::{Answer, Enqueued as Told, JobSeen};
@@ -84,6 +84,12 @@ impl Producer {
             }
             Action::RetryBatch(it) => done(self.client(&it.tenant).retry_batch(job_id(it.id)).await),
             Action::Publish(event) => done(self.client(&event.call.tenant).publish(convert::event(event)).await),
+            Action::Signal(new) => {
+                let signal = Signal::new(&*new.name)
+                    .id(&*new.id)
+                    .payload(new.payload.data.clone(), "text/plain");
+                done(self.client(&new.tenant).signal(job_id(new.job), signal).await)
+            }
             Action::SetEventRule(rule) => {
                 let (job, options) = (RawJob::new(&*rule.job.kind, ""), convert::options(&rule.job));
                 let new = EventRule::raw(&rule.name, &rule.event, job, options)?;
@@ -143,11 +149,7 @@ impl Producer {
                 };
                 done(self.cluster.set_history_quota(request).await)
             }
-            Action::Rollout(_)
-            | Action::Replay { .. }
-            | Action::ReplayMany { .. }
-            | Action::DebugKind { .. }
-            | Action::Signal(_) => {
+            Action::Rollout(_) | Action::Replay { .. } | Action::ReplayMany { .. } | Action::DebugKind { .. } => {
                 unreachable!("`perform` calls these services directly")
             }
             Action::DrainWorker { .. } => {

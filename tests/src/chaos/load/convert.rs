@@ -2,10 +2,11 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use bytes::Bytes;
 use muster_client::{
-    Backoff, Batch, Enqueue, Error, Event, JobDefaults, JobId, JobOption, Limit, LimitLevel, LimitSelector, Need,
-    NewJob, OnConflict, OrderingPolicy, Priority, PriorityOrder, RateLimit, RawJob, TenantChange, UniqueUntil, WaitFor,
-    Workflow, WorkflowCondition,
+    Backoff, Batch, ChildJob, Enqueue, Error, Event, JobDefaults, JobId, JobOption, Limit, LimitLevel, LimitSelector,
+    Need, NewJob, OnConflict, OrderingPolicy, Priority, PriorityOrder, RateLimit, RawJob, TenantChange, UniqueUntil,
+    WaitFor, Workflow, WorkflowCondition,
 };
 use muster_core::{JobSpec, Occasion, OptionSet, Start, Until};
 use muster_sim::history::{Id, digest};
@@ -144,6 +145,11 @@ pub(super) fn job(spec: &JobSpec) -> (RawJob, Enqueue) {
 /// Converts a generated batch callback or child job to the client library's type.
 pub(crate) fn new_job(spec: &JobSpec) -> NewJob {
     NewJob::raw(raw_job(spec), options(spec)).expect("the workload's jobs are valid")
+}
+
+/// Converts the generated child job of a step to the client library's type.
+pub(crate) fn child_job(spec: &JobSpec) -> ChildJob<Bytes> {
+    ChildJob::raw(raw_job(spec), options(spec)).expect("the workload's jobs are valid")
 }
 
 pub(super) fn priority(priority: muster_core::Priority) -> Priority {

@@ -18,7 +18,7 @@ use muster_core::JobSpec;
 use muster_sim::workload::{Action, Target};
 use tokio::task::JoinHandle;
 
-pub(crate) use convert::{id, new_job, now_ms};
+pub(crate) use convert::{child_job, id, new_job, now_ms};
 pub(crate) use producer::state;
 pub(crate) use profile::{CALM, PROFILE};
 pub(crate) use services::record_usage;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use muster_client::{Client, Error, JobId, JobInfo, JobState, ListJobs};
 use muster_core::{JobSpec, Name};
 use muster_sim::history::{Answer, JobSeen, JobState as State, Operation, Process};
-use muster_sim::workload::{Action, Rng, Workload};
+use muster_sim::workload::{Action, DURABLE, Rng, Workload};
 use rand::Rng as _;
 use tokio::time::Instant;
 
@@ -18,6 +18,8 @@ use crate::chaos::world::World;
 
 /// The maximum number of times that a call is made while its outcome is unknown.
 const TRIES: usize = 8;
+/// The step from which some redrives of durable functions restart. They are rejected if the job has no such step.
+const FROM_STEP: &str = "step-1-0";
 
 /// A client that performs workload actions for all tenants, one at a time, and records them in the run's history.
 pub(super) struct Producer {
@@ -111,11 +113,7 @@ impl Producer {
             Action::Redrive { tenant, choice, new_id } => {
                 return self.redrive(tenant, *choice, new_id.map(job_id)).await;
             }
-            Action::Rollout(_)
-            | Action::Replay { .. }
-            | Action::ReplayMany { .. }
-            | Action::DebugKind { .. }
-            | Action::Signal(_) => {
+            Action::Rollout(_) | Action::Replay { .. } | Action::ReplayMany { .. } | Action::DebugKind { .. } => {
                 let operation = action.operation();
                 let (kind, call) = (operation.kind(), self.process.invoke(operation));
                 let result = services::call(&self.world, action).await;
@@ -128,6 +126,7 @@ impl Producer {
             Action::Enqueue(_)
             | Action::EnqueueMany { .. }
             | Action::Cancel(..)
+            | Action::Signal(_)
             | Action::RunWorkflow(..)
             | Action::OpenBatch(_) => TRIES,
             _ => 1,
@@ -163,6 +162,7 @@ impl Producer {
         let Some(from) = dead.get(choice as usize % dead.len().max(1)) else {
             return Ok(Answer::Done);
         };
+        let is_from_step = from.kind == DURABLE && self.rng.percent(30);
         let from: JobId = from.id.parse().expect("every job id is a UUID");
         let job = new_id.map_or(core_id(from).redriven(), core_id);
         self.workload.remember(job, tenant.clone());
@@ -175,6 +175,7 @@ impl Producer {
             };
             let (kind, call) = (operation.kind(), self.process.invoke(operation));
             let result = match new_id {
+                _ if is_from_step => client.redrive_from_step(from, FROM_STEP, new_id).await,
                 Some(new_id) => client.redrive_as(from, new_id).await,
                 None => client.redrive(from).await,
             };

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use muster_core::LimitLevel;
-use muster_sim::workload::{Kind, Profile};
+use muster_sim::workload::{DURABLE, Kind, Profile};
 
 use super::tenants::API;
 
@@ -37,6 +37,7 @@ pub(crate) static PROFILE: Profile = Profile {
         kind("flaky", 10, 1..4, 15),
         kind("fatal", 3, 0..0, 5),
         kind("doomed", 2, 0..0, 2),
+        kind(DURABLE, 3, 0..0, 15),
         Kind {
             heartbeat_timeout: 2_000,
             ..kind("long", 1, 500..3_000, 15)

@@ -71,16 +71,6 @@ pub(super) async fn call(world: &World, action: &Action) -> Result<(), Status> {
             let mut service = MonitoringServiceClient::new(node);
             service.set_debug(request(tenant, debug)).await.map(drop)
         }
-        Action::Signal(signal) => {
-            let send = v1::SignalJobRequest {
-                id: signal.job.to_string(),
-                name: signal.name.to_string(),
-                payload: None,
-                signal_id: signal.id.to_string(),
-            };
-            let mut service = JobServiceClient::new(node);
-            service.signal_job(request(&signal.tenant, send)).await.map(drop)
-        }
         _ => unreachable!("the client library makes the other calls"),
     }
 }

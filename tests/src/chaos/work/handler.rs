@@ -8,7 +8,7 @@ use muster_sim::history::{How, Id, WorkerLog};
 use crate::chaos::load::CALM;
 use crate::chaos::world::World;
 
-/// The job kinds that the workers of a chaos run handle.
+/// The job kinds that the workers of a chaos run handle. Workers that use the client library also run durable functions.
 pub(super) const KINDS: [&str; 7 + CALM.len()] = [
     "work", "long", "flaky", "moody", "fatal", "doomed", "stuck", CALM[0], CALM[1], CALM[2], CALM[3],
 ];

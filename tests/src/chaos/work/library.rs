@@ -8,12 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use muster_client::{Context, JobError, RawPayload, Worker};
 use muster_sim::history::{BUILD_LABEL, How, WorkerLog};
-use muster_sim::workload::{BUILDS, LABEL, Rng};
+use muster_sim::workload::{BUILDS, DURABLE, LABEL, Rng};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 
-use super::TTL;
 use super::handler::{Attempt, KINDS, SNOOZE};
+use super::{TTL, durable};
 use crate::chaos::load::{API, PROFILE, id, new_job, now_ms};
 use crate::chaos::world::World;
 
@@ -88,6 +88,9 @@ fn build(world: &Arc<World>, number: usize, name: String) -> Worker {
             handle(Arc::clone(&world), log.clone(), payload, context)
         });
     }
+    builder = builder.raw_handler(DURABLE, move |payload: RawPayload, context: Context| {
+        Box::pin(durable::handle(log.clone(), payload, context))
+    });
     builder.build().expect("valid settings")
 }
 

@@ -1,5 +1,6 @@
 //! The workers of a chaos run: client library workers, polling workers and faulty workers.
 
+mod durable;
 mod faulty;
 mod fetcher;
 mod handler;
