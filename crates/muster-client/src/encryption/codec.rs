@@ -52,6 +52,11 @@ pub(crate) fn event_kind(name: &str) -> String {
     format!("event:{name}")
 }
 
+/// Returns the placeholder job kind under which a signal's payload is encrypted. No event has the same one.
+pub(crate) fn signal_kind(name: &str) -> String {
+    event_kind(&format!("signal:{name}"))
+}
+
 /// Encrypts and decrypts job data. Without a keyring, plaintext passes through unchanged.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Codec(Option<Keyring>);
@@ -246,7 +251,6 @@ impl Codec {
     }
 
     /// Decrypts the result, payload and error of a step of a job of this kind, as far as the keys are available.
-    #[cfg(feature = "worker")]
     pub(crate) fn open_step(&self, tenant: &str, kind: &str, record: &mut v1::StepRecord) {
         if !self.encrypts() {
             return;
@@ -254,7 +258,7 @@ impl Codec {
         let kind = match record.r#type() {
             v1::StepType::Child => record.child_kind.clone(),
             v1::StepType::Event => event_kind(&record.event),
-            v1::StepType::Signal => event_kind(&format!("signal:{}", record.name)),
+            v1::StepType::Signal => signal_kind(&record.name),
             _ => kind.to_owned(),
         };
         if let Ok(plain) = self.open_result(tenant, &kind, record.result.clone()) {

@@ -8,7 +8,7 @@ use tonic::Code;
 
 use crate::client::Client;
 use crate::connection::rpc::rpc;
-use crate::encryption::codec::event_kind;
+use crate::encryption::codec::signal_kind;
 use crate::error::{Error, Result, final_error, local, needs_upgrade};
 use crate::jobs::JobHandle;
 use crate::jobs::definition::{JSON, Job};
@@ -76,11 +76,6 @@ pub struct Signalled {
     pub existed: bool,
 }
 
-/// Returns the event name under which the payload of a signal is encrypted. No event can have this name.
-pub(crate) fn signal_event(name: &str) -> String {
-    format!("signal:{name}")
-}
-
 impl Client {
     /// Sends a signal to a live job.
     ///
@@ -112,7 +107,7 @@ impl Client {
     fn sealed_signal(&self, job: JobId, signal: Signal) -> Result<v1::SignalJobRequest> {
         let mut spec = v1::JobSpec {
             id: text("signal_id", signal.id.or_else(|| Some(JobId::new().to_string())))?,
-            kind: event_kind(&signal_event(&signal.name)),
+            kind: signal_kind(&signal.name),
             payload: Some(signal.payload),
             ..v1::JobSpec::default()
         };

@@ -9,7 +9,6 @@ use muster_proto::v1;
 use crate::client::Client;
 use crate::compression;
 use crate::encryption::marker;
-use crate::jobs::signals::signal_event;
 use crate::jobs::states::JobState;
 use crate::jobs::views::{JobFailure, time};
 
@@ -200,35 +199,9 @@ impl Client {
             {
                 step.result.clone_from(result);
             }
-            if self.codec().encrypts() {
-                self.decrypt_step(job, &mut step);
-            }
+            self.codec().open_step(&job.tenant, &job.kind, &mut step);
             StepInfo::from(step)
         };
         timeline.into_iter().map(convert).collect()
-    }
-
-    fn decrypt_step(&self, job: &v1::Job, step: &mut v1::StepRecord) {
-        let (kind, event) = match step.r#type() {
-            v1::StepType::Child => (&step.child_kind, String::new()),
-            v1::StepType::Signal => (&job.kind, signal_event(&step.name)),
-            _ => (&job.kind, step.event.clone()),
-        };
-        // The data of a step is encrypted like the result, error and event of a job.
-        let mut data = v1::Job {
-            tenant: job.tenant.clone(),
-            kind: kind.clone(),
-            result: std::mem::take(&mut step.result),
-            error: step.error.take(),
-            event: Some(Box::new(v1::ReceivedEvent {
-                name: event,
-                payload: step.payload.take(),
-                ..v1::ReceivedEvent::default()
-            })),
-            ..v1::Job::default()
-        };
-        self.codec().open_job(&mut data);
-        (step.result, step.error) = (data.result, data.error);
-        step.payload = data.event.and_then(|event| event.payload);
     }
 }
