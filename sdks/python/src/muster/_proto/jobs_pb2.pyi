@@ -72,6 +72,23 @@ class JobOrigin(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     JOB_ORIGIN_REPLAY: _ClassVar[JobOrigin]
     JOB_ORIGIN_ALERT: _ClassVar[JobOrigin]
 
+class StepType(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    STEP_TYPE_UNSPECIFIED: _ClassVar[StepType]
+    STEP_TYPE_FUNCTION: _ClassVar[StepType]
+    STEP_TYPE_TIMER: _ClassVar[StepType]
+    STEP_TYPE_EVENT: _ClassVar[StepType]
+    STEP_TYPE_CHILD: _ClassVar[StepType]
+    STEP_TYPE_SIGNAL: _ClassVar[StepType]
+
+class StepState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    STEP_STATE_UNSPECIFIED: _ClassVar[StepState]
+    STEP_STATE_PENDING: _ClassVar[StepState]
+    STEP_STATE_SUCCEEDED: _ClassVar[StepState]
+    STEP_STATE_FAILED: _ClassVar[StepState]
+    STEP_STATE_TIMED_OUT: _ClassVar[StepState]
+
 class AttemptEnd(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     ATTEMPT_END_UNSPECIFIED: _ClassVar[AttemptEnd]
@@ -137,6 +154,17 @@ JOB_ORIGIN_CALLBACK: JobOrigin
 JOB_ORIGIN_EVENT: JobOrigin
 JOB_ORIGIN_REPLAY: JobOrigin
 JOB_ORIGIN_ALERT: JobOrigin
+STEP_TYPE_UNSPECIFIED: StepType
+STEP_TYPE_FUNCTION: StepType
+STEP_TYPE_TIMER: StepType
+STEP_TYPE_EVENT: StepType
+STEP_TYPE_CHILD: StepType
+STEP_TYPE_SIGNAL: StepType
+STEP_STATE_UNSPECIFIED: StepState
+STEP_STATE_PENDING: StepState
+STEP_STATE_SUCCEEDED: StepState
+STEP_STATE_FAILED: StepState
+STEP_STATE_TIMED_OUT: StepState
 ATTEMPT_END_UNSPECIFIED: AttemptEnd
 ATTEMPT_END_SUCCEEDED: AttemptEnd
 ATTEMPT_END_FAILED: AttemptEnd
@@ -434,7 +462,7 @@ class EnqueueStreamResponse(_message.Message):
     def __init__(self, sequence: _Optional[int] = ..., results: _Optional[_Iterable[_Union[EnqueueResult, _Mapping]]] = ..., leader: _Optional[str] = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ("id", "tenant", "queue", "kind", "schema_version", "payload", "priority", "state", "enqueued_at", "available_at", "started_at", "ended_at", "attempts", "max_attempts", "crashes", "error", "result", "redriven_from", "idempotency_key", "metadata", "changed_index", "max_crashes", "limit_keys", "cost", "ordering_key", "ordering_policy", "sequence", "first_sequence", "required_labels", "preferred_labels", "slots", "attempt_error", "returns", "data_withheld", "result_json", "redriven_as", "schedule", "scheduled_for", "group", "backoff", "attempt_timeout", "expires_in", "run_at", "unique", "progress", "expected_end", "attempt_history", "attempts_left_out", "cancel_asked", "cancel_until", "cancel_outcome", "on_cancel", "cancelled_parent", "steps", "tags", "heartbeat_timeout", "deadline", "suspected_stuck", "lease_until", "on_cancel_job", "workflow", "workflow_job", "batch", "wait_for", "event", "origin", "parent", "enqueued_by", "checkpoint")
+    __slots__ = ("id", "tenant", "queue", "kind", "schema_version", "payload", "priority", "state", "enqueued_at", "available_at", "started_at", "ended_at", "attempts", "max_attempts", "crashes", "error", "result", "redriven_from", "idempotency_key", "metadata", "changed_index", "max_crashes", "limit_keys", "cost", "ordering_key", "ordering_policy", "sequence", "first_sequence", "required_labels", "preferred_labels", "slots", "attempt_error", "returns", "data_withheld", "result_json", "redriven_as", "schedule", "scheduled_for", "group", "backoff", "attempt_timeout", "expires_in", "run_at", "unique", "progress", "expected_end", "attempt_history", "attempts_left_out", "cancel_asked", "cancel_until", "cancel_outcome", "on_cancel", "cancelled_parent", "steps", "tags", "heartbeat_timeout", "deadline", "suspected_stuck", "lease_until", "on_cancel_job", "workflow", "workflow_job", "batch", "wait_for", "event", "origin", "parent", "enqueued_by", "checkpoint", "timeline", "suspended", "suspensions", "parent_step")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -525,6 +553,10 @@ class Job(_message.Message):
     PARENT_FIELD_NUMBER: _ClassVar[int]
     ENQUEUED_BY_FIELD_NUMBER: _ClassVar[int]
     CHECKPOINT_FIELD_NUMBER: _ClassVar[int]
+    TIMELINE_FIELD_NUMBER: _ClassVar[int]
+    SUSPENDED_FIELD_NUMBER: _ClassVar[int]
+    SUSPENSIONS_FIELD_NUMBER: _ClassVar[int]
+    PARENT_STEP_FIELD_NUMBER: _ClassVar[int]
     id: str
     tenant: str
     queue: str
@@ -594,7 +626,11 @@ class Job(_message.Message):
     parent: str
     enqueued_by: str
     checkpoint: bytes
-    def __init__(self, id: _Optional[str] = ..., tenant: _Optional[str] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., payload: _Optional[_Union[Payload, _Mapping]] = ..., priority: _Optional[_Union[Priority, str]] = ..., state: _Optional[_Union[JobState, str]] = ..., enqueued_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., available_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., started_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., attempts: _Optional[int] = ..., max_attempts: _Optional[int] = ..., crashes: _Optional[int] = ..., error: _Optional[_Union[JobError, _Mapping]] = ..., result: _Optional[bytes] = ..., redriven_from: _Optional[str] = ..., idempotency_key: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., changed_index: _Optional[int] = ..., max_crashes: _Optional[int] = ..., limit_keys: _Optional[_Iterable[_Union[LimitKey, _Mapping]]] = ..., cost: _Optional[int] = ..., ordering_key: _Optional[str] = ..., ordering_policy: _Optional[_Union[OrderingPolicy, str]] = ..., sequence: _Optional[int] = ..., first_sequence: _Optional[int] = ..., required_labels: _Optional[_Mapping[str, str]] = ..., preferred_labels: _Optional[_Mapping[str, str]] = ..., slots: _Optional[int] = ..., attempt_error: _Optional[_Union[JobError, _Mapping]] = ..., returns: _Optional[int] = ..., data_withheld: bool = ..., result_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., redriven_as: _Optional[str] = ..., schedule: _Optional[str] = ..., scheduled_for: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., group: _Optional[str] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., attempt_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., expires_in: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., run_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unique: _Optional[_Union[Unique, _Mapping]] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., expected_end: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., attempt_history: _Optional[_Iterable[_Union[Attempt, _Mapping]]] = ..., attempts_left_out: _Optional[int] = ..., cancel_asked: bool = ..., cancel_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., cancel_outcome: _Optional[_Union[CancelOutcome, str]] = ..., on_cancel: _Optional[str] = ..., cancelled_parent: _Optional[str] = ..., steps: _Optional[_Iterable[_Union[Step, _Mapping]]] = ..., tags: _Optional[_Iterable[str]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deadline: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., suspected_stuck: bool = ..., lease_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., on_cancel_job: _Optional[_Union[JobSpec, _Mapping]] = ..., workflow: _Optional[str] = ..., workflow_job: _Optional[str] = ..., batch: _Optional[str] = ..., wait_for: _Optional[_Union[EventWait, _Mapping]] = ..., event: _Optional[_Union[ReceivedEvent, _Mapping]] = ..., origin: _Optional[_Union[JobOrigin, str]] = ..., parent: _Optional[str] = ..., enqueued_by: _Optional[str] = ..., checkpoint: _Optional[bytes] = ...) -> None: ...
+    timeline: _containers.RepeatedCompositeFieldContainer[StepRecord]
+    suspended: bool
+    suspensions: int
+    parent_step: str
+    def __init__(self, id: _Optional[str] = ..., tenant: _Optional[str] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., payload: _Optional[_Union[Payload, _Mapping]] = ..., priority: _Optional[_Union[Priority, str]] = ..., state: _Optional[_Union[JobState, str]] = ..., enqueued_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., available_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., started_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., attempts: _Optional[int] = ..., max_attempts: _Optional[int] = ..., crashes: _Optional[int] = ..., error: _Optional[_Union[JobError, _Mapping]] = ..., result: _Optional[bytes] = ..., redriven_from: _Optional[str] = ..., idempotency_key: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., changed_index: _Optional[int] = ..., max_crashes: _Optional[int] = ..., limit_keys: _Optional[_Iterable[_Union[LimitKey, _Mapping]]] = ..., cost: _Optional[int] = ..., ordering_key: _Optional[str] = ..., ordering_policy: _Optional[_Union[OrderingPolicy, str]] = ..., sequence: _Optional[int] = ..., first_sequence: _Optional[int] = ..., required_labels: _Optional[_Mapping[str, str]] = ..., preferred_labels: _Optional[_Mapping[str, str]] = ..., slots: _Optional[int] = ..., attempt_error: _Optional[_Union[JobError, _Mapping]] = ..., returns: _Optional[int] = ..., data_withheld: bool = ..., result_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., redriven_as: _Optional[str] = ..., schedule: _Optional[str] = ..., scheduled_for: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., group: _Optional[str] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., attempt_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., expires_in: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., run_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unique: _Optional[_Union[Unique, _Mapping]] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., expected_end: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., attempt_history: _Optional[_Iterable[_Union[Attempt, _Mapping]]] = ..., attempts_left_out: _Optional[int] = ..., cancel_asked: bool = ..., cancel_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., cancel_outcome: _Optional[_Union[CancelOutcome, str]] = ..., on_cancel: _Optional[str] = ..., cancelled_parent: _Optional[str] = ..., steps: _Optional[_Iterable[_Union[Step, _Mapping]]] = ..., tags: _Optional[_Iterable[str]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deadline: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., suspected_stuck: bool = ..., lease_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., on_cancel_job: _Optional[_Union[JobSpec, _Mapping]] = ..., workflow: _Optional[str] = ..., workflow_job: _Optional[str] = ..., batch: _Optional[str] = ..., wait_for: _Optional[_Union[EventWait, _Mapping]] = ..., event: _Optional[_Union[ReceivedEvent, _Mapping]] = ..., origin: _Optional[_Union[JobOrigin, str]] = ..., parent: _Optional[str] = ..., enqueued_by: _Optional[str] = ..., checkpoint: _Optional[bytes] = ..., timeline: _Optional[_Iterable[_Union[StepRecord, _Mapping]]] = ..., suspended: bool = ..., suspensions: _Optional[int] = ..., parent_step: _Optional[str] = ...) -> None: ...
 
 class Progress(_message.Message):
     __slots__ = ("done", "total", "unit", "message", "at")
@@ -618,8 +654,60 @@ class Step(_message.Message):
     result: bytes
     def __init__(self, name: _Optional[str] = ..., result: _Optional[bytes] = ...) -> None: ...
 
+class StepId(_message.Message):
+    __slots__ = ("name", "signal_number")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SIGNAL_NUMBER_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    signal_number: int
+    def __init__(self, name: _Optional[str] = ..., signal_number: _Optional[int] = ...) -> None: ...
+
+class StepRecord(_message.Message):
+    __slots__ = ("name", "signal_number", "type", "state", "position", "opened_at", "completed_at", "until", "awaited", "result", "result_json", "payload", "error", "message_id", "event", "event_key", "child_id", "child_kind", "child_state", "detached")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SIGNAL_NUMBER_FIELD_NUMBER: _ClassVar[int]
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    POSITION_FIELD_NUMBER: _ClassVar[int]
+    OPENED_AT_FIELD_NUMBER: _ClassVar[int]
+    COMPLETED_AT_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_FIELD_NUMBER: _ClassVar[int]
+    AWAITED_FIELD_NUMBER: _ClassVar[int]
+    RESULT_FIELD_NUMBER: _ClassVar[int]
+    RESULT_JSON_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_ID_FIELD_NUMBER: _ClassVar[int]
+    EVENT_FIELD_NUMBER: _ClassVar[int]
+    EVENT_KEY_FIELD_NUMBER: _ClassVar[int]
+    CHILD_ID_FIELD_NUMBER: _ClassVar[int]
+    CHILD_KIND_FIELD_NUMBER: _ClassVar[int]
+    CHILD_STATE_FIELD_NUMBER: _ClassVar[int]
+    DETACHED_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    signal_number: int
+    type: StepType
+    state: StepState
+    position: int
+    opened_at: _timestamp_pb2.Timestamp
+    completed_at: _timestamp_pb2.Timestamp
+    until: _timestamp_pb2.Timestamp
+    awaited: bool
+    result: bytes
+    result_json: _struct_pb2.Value
+    payload: Payload
+    error: JobError
+    message_id: str
+    event: str
+    event_key: str
+    child_id: str
+    child_kind: str
+    child_state: JobState
+    detached: bool
+    def __init__(self, name: _Optional[str] = ..., signal_number: _Optional[int] = ..., type: _Optional[_Union[StepType, str]] = ..., state: _Optional[_Union[StepState, str]] = ..., position: _Optional[int] = ..., opened_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., completed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., awaited: bool = ..., result: _Optional[bytes] = ..., result_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., payload: _Optional[_Union[Payload, _Mapping]] = ..., error: _Optional[_Union[JobError, _Mapping]] = ..., message_id: _Optional[str] = ..., event: _Optional[str] = ..., event_key: _Optional[str] = ..., child_id: _Optional[str] = ..., child_kind: _Optional[str] = ..., child_state: _Optional[_Union[JobState, str]] = ..., detached: bool = ...) -> None: ...
+
 class Attempt(_message.Message):
-    __slots__ = ("number", "fence", "worker", "node_id", "started_at", "ended_at", "end", "error", "log", "build")
+    __slots__ = ("number", "fence", "worker", "node_id", "started_at", "ended_at", "end", "error", "log", "build", "suspended")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     FENCE_FIELD_NUMBER: _ClassVar[int]
     WORKER_FIELD_NUMBER: _ClassVar[int]
@@ -630,6 +718,7 @@ class Attempt(_message.Message):
     ERROR_FIELD_NUMBER: _ClassVar[int]
     LOG_FIELD_NUMBER: _ClassVar[int]
     BUILD_FIELD_NUMBER: _ClassVar[int]
+    SUSPENDED_FIELD_NUMBER: _ClassVar[int]
     number: int
     fence: int
     worker: str
@@ -640,7 +729,8 @@ class Attempt(_message.Message):
     error: JobError
     log: JobLog
     build: str
-    def __init__(self, number: _Optional[int] = ..., fence: _Optional[int] = ..., worker: _Optional[str] = ..., node_id: _Optional[int] = ..., started_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., end: _Optional[_Union[AttemptEnd, str]] = ..., error: _Optional[_Union[JobError, _Mapping]] = ..., log: _Optional[_Union[JobLog, _Mapping]] = ..., build: _Optional[str] = ...) -> None: ...
+    suspended: bool
+    def __init__(self, number: _Optional[int] = ..., fence: _Optional[int] = ..., worker: _Optional[str] = ..., node_id: _Optional[int] = ..., started_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., end: _Optional[_Union[AttemptEnd, str]] = ..., error: _Optional[_Union[JobError, _Mapping]] = ..., log: _Optional[_Union[JobLog, _Mapping]] = ..., build: _Optional[str] = ..., suspended: bool = ...) -> None: ...
 
 class JobLog(_message.Message):
     __slots__ = ("before", "lines")
@@ -784,7 +874,7 @@ class Backlog(_message.Message):
     def __init__(self, before: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class WaitReason(_message.Message):
-    __slots__ = ("not_due", "ordering", "no_worker", "paused", "limit", "no_slot", "unique_key", "parents", "event")
+    __slots__ = ("not_due", "ordering", "no_worker", "paused", "limit", "no_slot", "unique_key", "parents", "event", "steps")
     NOT_DUE_FIELD_NUMBER: _ClassVar[int]
     ORDERING_FIELD_NUMBER: _ClassVar[int]
     NO_WORKER_FIELD_NUMBER: _ClassVar[int]
@@ -794,6 +884,7 @@ class WaitReason(_message.Message):
     UNIQUE_KEY_FIELD_NUMBER: _ClassVar[int]
     PARENTS_FIELD_NUMBER: _ClassVar[int]
     EVENT_FIELD_NUMBER: _ClassVar[int]
+    STEPS_FIELD_NUMBER: _ClassVar[int]
     not_due: NotDue
     ordering: OrderingWait
     no_worker: NoWorker
@@ -803,7 +894,8 @@ class WaitReason(_message.Message):
     unique_key: UniqueKeyWait
     parents: ParentsWait
     event: EventMissing
-    def __init__(self, not_due: _Optional[_Union[NotDue, _Mapping]] = ..., ordering: _Optional[_Union[OrderingWait, _Mapping]] = ..., no_worker: _Optional[_Union[NoWorker, _Mapping]] = ..., paused: _Optional[_Union[Paused, _Mapping]] = ..., limit: _Optional[_Union[LimitWait, _Mapping]] = ..., no_slot: _Optional[_Union[NoSlot, _Mapping]] = ..., unique_key: _Optional[_Union[UniqueKeyWait, _Mapping]] = ..., parents: _Optional[_Union[ParentsWait, _Mapping]] = ..., event: _Optional[_Union[EventMissing, _Mapping]] = ...) -> None: ...
+    steps: StepsWait
+    def __init__(self, not_due: _Optional[_Union[NotDue, _Mapping]] = ..., ordering: _Optional[_Union[OrderingWait, _Mapping]] = ..., no_worker: _Optional[_Union[NoWorker, _Mapping]] = ..., paused: _Optional[_Union[Paused, _Mapping]] = ..., limit: _Optional[_Union[LimitWait, _Mapping]] = ..., no_slot: _Optional[_Union[NoSlot, _Mapping]] = ..., unique_key: _Optional[_Union[UniqueKeyWait, _Mapping]] = ..., parents: _Optional[_Union[ParentsWait, _Mapping]] = ..., event: _Optional[_Union[EventMissing, _Mapping]] = ..., steps: _Optional[_Union[StepsWait, _Mapping]] = ...) -> None: ...
 
 class NotDue(_message.Message):
     __slots__ = ("at", "backoff")
@@ -854,6 +946,16 @@ class EventMissing(_message.Message):
     wait: EventWait
     until: _timestamp_pb2.Timestamp
     def __init__(self, wait: _Optional[_Union[EventWait, _Mapping]] = ..., until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+
+class StepsWait(_message.Message):
+    __slots__ = ("remaining", "pending", "first")
+    REMAINING_FIELD_NUMBER: _ClassVar[int]
+    PENDING_FIELD_NUMBER: _ClassVar[int]
+    FIRST_FIELD_NUMBER: _ClassVar[int]
+    remaining: int
+    pending: int
+    first: _containers.RepeatedCompositeFieldContainer[StepRecord]
+    def __init__(self, remaining: _Optional[int] = ..., pending: _Optional[int] = ..., first: _Optional[_Iterable[_Union[StepRecord, _Mapping]]] = ...) -> None: ...
 
 class WaitedJob(_message.Message):
     __slots__ = ("id", "state")
@@ -1197,18 +1299,42 @@ class CancelGrace(_message.Message):
     def __init__(self, level: _Optional[_Union[_limits_pb2.LimitLevel, str]] = ..., name: _Optional[str] = ..., grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class RedriveJobRequest(_message.Message):
-    __slots__ = ("id", "new_id")
+    __slots__ = ("id", "new_id", "from_step")
     ID_FIELD_NUMBER: _ClassVar[int]
     NEW_ID_FIELD_NUMBER: _ClassVar[int]
+    FROM_STEP_FIELD_NUMBER: _ClassVar[int]
     id: str
     new_id: str
-    def __init__(self, id: _Optional[str] = ..., new_id: _Optional[str] = ...) -> None: ...
+    from_step: str
+    def __init__(self, id: _Optional[str] = ..., new_id: _Optional[str] = ..., from_step: _Optional[str] = ...) -> None: ...
 
 class RedriveJobResponse(_message.Message):
     __slots__ = ("job",)
     JOB_FIELD_NUMBER: _ClassVar[int]
     job: Enqueued
     def __init__(self, job: _Optional[_Union[Enqueued, _Mapping]] = ...) -> None: ...
+
+class SignalJobRequest(_message.Message):
+    __slots__ = ("id", "name", "payload", "signal_id")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    SIGNAL_ID_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    name: str
+    payload: Payload
+    signal_id: str
+    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., payload: _Optional[_Union[Payload, _Mapping]] = ..., signal_id: _Optional[str] = ...) -> None: ...
+
+class SignalJobResponse(_message.Message):
+    __slots__ = ("job_id", "signal_number", "existed")
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    SIGNAL_NUMBER_FIELD_NUMBER: _ClassVar[int]
+    EXISTED_FIELD_NUMBER: _ClassVar[int]
+    job_id: str
+    signal_number: int
+    existed: bool
+    def __init__(self, job_id: _Optional[str] = ..., signal_number: _Optional[int] = ..., existed: bool = ...) -> None: ...
 
 class WaitJobRequest(_message.Message):
     __slots__ = ("id",)

@@ -121,7 +121,7 @@ class HeartbeatResponse(_message.Message):
     def __init__(self, cancel_asked: bool = ..., time_left: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class AttemptReport(_message.Message):
-    __slots__ = ("job_id", "fence", "succeeded", "failed", "preempted", "snoozed", "cancelled", "throttled")
+    __slots__ = ("job_id", "fence", "succeeded", "failed", "preempted", "snoozed", "cancelled", "throttled", "suspended")
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     FENCE_FIELD_NUMBER: _ClassVar[int]
     SUCCEEDED_FIELD_NUMBER: _ClassVar[int]
@@ -130,6 +130,7 @@ class AttemptReport(_message.Message):
     SNOOZED_FIELD_NUMBER: _ClassVar[int]
     CANCELLED_FIELD_NUMBER: _ClassVar[int]
     THROTTLED_FIELD_NUMBER: _ClassVar[int]
+    SUSPENDED_FIELD_NUMBER: _ClassVar[int]
     job_id: str
     fence: int
     succeeded: Succeeded
@@ -138,7 +139,8 @@ class AttemptReport(_message.Message):
     snoozed: Snoozed
     cancelled: AttemptCancelled
     throttled: Throttled
-    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., succeeded: _Optional[_Union[Succeeded, _Mapping]] = ..., failed: _Optional[_Union[Failed, _Mapping]] = ..., preempted: _Optional[_Union[Preempted, _Mapping]] = ..., snoozed: _Optional[_Union[Snoozed, _Mapping]] = ..., cancelled: _Optional[_Union[AttemptCancelled, _Mapping]] = ..., throttled: _Optional[_Union[Throttled, _Mapping]] = ...) -> None: ...
+    suspended: Suspended
+    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., succeeded: _Optional[_Union[Succeeded, _Mapping]] = ..., failed: _Optional[_Union[Failed, _Mapping]] = ..., preempted: _Optional[_Union[Preempted, _Mapping]] = ..., snoozed: _Optional[_Union[Snoozed, _Mapping]] = ..., cancelled: _Optional[_Union[AttemptCancelled, _Mapping]] = ..., throttled: _Optional[_Union[Throttled, _Mapping]] = ..., suspended: _Optional[_Union[Suspended, _Mapping]] = ...) -> None: ...
 
 class Succeeded(_message.Message):
     __slots__ = ("result", "result_json", "children")
@@ -151,16 +153,26 @@ class Succeeded(_message.Message):
     def __init__(self, result: _Optional[bytes] = ..., result_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., children: _Optional[_Iterable[_Union[_jobs_pb2.JobSpec, _Mapping]]] = ...) -> None: ...
 
 class Failed(_message.Message):
-    __slots__ = ("error", "not_retryable", "retry_after", "crashed")
+    __slots__ = ("error", "not_retryable", "retry_after", "crashed", "failed_steps")
     ERROR_FIELD_NUMBER: _ClassVar[int]
     NOT_RETRYABLE_FIELD_NUMBER: _ClassVar[int]
     RETRY_AFTER_FIELD_NUMBER: _ClassVar[int]
     CRASHED_FIELD_NUMBER: _ClassVar[int]
+    FAILED_STEPS_FIELD_NUMBER: _ClassVar[int]
     error: _jobs_pb2.JobError
     not_retryable: bool
     retry_after: _duration_pb2.Duration
     crashed: bool
-    def __init__(self, error: _Optional[_Union[_jobs_pb2.JobError, _Mapping]] = ..., not_retryable: bool = ..., retry_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., crashed: bool = ...) -> None: ...
+    failed_steps: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, error: _Optional[_Union[_jobs_pb2.JobError, _Mapping]] = ..., not_retryable: bool = ..., retry_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., crashed: bool = ..., failed_steps: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class Suspended(_message.Message):
+    __slots__ = ("steps", "count")
+    STEPS_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    steps: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.StepId]
+    count: int
+    def __init__(self, steps: _Optional[_Iterable[_Union[_jobs_pb2.StepId, _Mapping]]] = ..., count: _Optional[int] = ...) -> None: ...
 
 class Preempted(_message.Message):
     __slots__ = ()
@@ -221,7 +233,7 @@ class NodeFrame(_message.Message):
     def __init__(self, jobs: _Optional[_Iterable[_Union[LeasedJob, _Mapping]]] = ..., acks: _Optional[_Iterable[_Union[ReportAck, _Mapping]]] = ..., stops: _Optional[_Iterable[_Union[StopAttempt, _Mapping]]] = ..., go_elsewhere: bool = ..., drained: bool = ...) -> None: ...
 
 class LeasedJob(_message.Message):
-    __slots__ = ("id", "tenant", "queue", "kind", "schema_version", "payload", "metadata", "fence", "attempt", "deadline", "available_at", "max_attempts", "limit_keys", "ordering_key", "sequence", "slots", "time_left", "checkpoint", "checkpoint_json", "steps", "heartbeat_timeout", "parents", "batch", "event", "suspect", "isolation")
+    __slots__ = ("id", "tenant", "queue", "kind", "schema_version", "payload", "metadata", "fence", "attempt", "deadline", "available_at", "max_attempts", "limit_keys", "ordering_key", "sequence", "slots", "time_left", "checkpoint", "checkpoint_json", "steps", "heartbeat_timeout", "parents", "batch", "event", "suspect", "isolation", "timeline")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -255,6 +267,7 @@ class LeasedJob(_message.Message):
     EVENT_FIELD_NUMBER: _ClassVar[int]
     SUSPECT_FIELD_NUMBER: _ClassVar[int]
     ISOLATION_FIELD_NUMBER: _ClassVar[int]
+    TIMELINE_FIELD_NUMBER: _ClassVar[int]
     id: str
     tenant: str
     queue: str
@@ -281,7 +294,8 @@ class LeasedJob(_message.Message):
     event: _jobs_pb2.ReceivedEvent
     suspect: bool
     isolation: Isolation
-    def __init__(self, id: _Optional[str] = ..., tenant: _Optional[str] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., payload: _Optional[_Union[_jobs_pb2.Payload, _Mapping]] = ..., metadata: _Optional[_Mapping[str, str]] = ..., fence: _Optional[int] = ..., attempt: _Optional[int] = ..., deadline: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., available_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., max_attempts: _Optional[int] = ..., limit_keys: _Optional[_Iterable[str]] = ..., ordering_key: _Optional[str] = ..., sequence: _Optional[int] = ..., slots: _Optional[int] = ..., time_left: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., checkpoint: _Optional[bytes] = ..., checkpoint_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[_jobs_pb2.Step, _Mapping]]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., parents: _Optional[_Iterable[_Union[_workflows_pb2.ParentResult, _Mapping]]] = ..., batch: _Optional[str] = ..., event: _Optional[_Union[_jobs_pb2.ReceivedEvent, _Mapping]] = ..., suspect: bool = ..., isolation: _Optional[_Union[Isolation, str]] = ...) -> None: ...
+    timeline: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.StepRecord]
+    def __init__(self, id: _Optional[str] = ..., tenant: _Optional[str] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., payload: _Optional[_Union[_jobs_pb2.Payload, _Mapping]] = ..., metadata: _Optional[_Mapping[str, str]] = ..., fence: _Optional[int] = ..., attempt: _Optional[int] = ..., deadline: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., available_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., max_attempts: _Optional[int] = ..., limit_keys: _Optional[_Iterable[str]] = ..., ordering_key: _Optional[str] = ..., sequence: _Optional[int] = ..., slots: _Optional[int] = ..., time_left: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., checkpoint: _Optional[bytes] = ..., checkpoint_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[_jobs_pb2.Step, _Mapping]]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., parents: _Optional[_Iterable[_Union[_workflows_pb2.ParentResult, _Mapping]]] = ..., batch: _Optional[str] = ..., event: _Optional[_Union[_jobs_pb2.ReceivedEvent, _Mapping]] = ..., suspect: bool = ..., isolation: _Optional[_Union[Isolation, str]] = ..., timeline: _Optional[_Iterable[_Union[_jobs_pb2.StepRecord, _Mapping]]] = ...) -> None: ...
 
 class ReportAck(_message.Message):
     __slots__ = ("job_id", "fence", "result", "state")
@@ -367,18 +381,88 @@ class ReportAttemptResponse(_message.Message):
     def __init__(self, state: _Optional[_Union[_jobs_pb2.JobState, str]] = ...) -> None: ...
 
 class KeepStepRequest(_message.Message):
-    __slots__ = ("job_id", "fence", "step")
+    __slots__ = ("job_id", "fence", "step", "error")
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     FENCE_FIELD_NUMBER: _ClassVar[int]
     STEP_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
     job_id: str
     fence: int
     step: _jobs_pb2.Step
-    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., step: _Optional[_Union[_jobs_pb2.Step, _Mapping]] = ...) -> None: ...
+    error: _jobs_pb2.JobError
+    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., step: _Optional[_Union[_jobs_pb2.Step, _Mapping]] = ..., error: _Optional[_Union[_jobs_pb2.JobError, _Mapping]] = ...) -> None: ...
 
 class KeepStepResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
+
+class OpenStepsRequest(_message.Message):
+    __slots__ = ("job_id", "fence", "steps", "after_position")
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    FENCE_FIELD_NUMBER: _ClassVar[int]
+    STEPS_FIELD_NUMBER: _ClassVar[int]
+    AFTER_POSITION_FIELD_NUMBER: _ClassVar[int]
+    job_id: str
+    fence: int
+    steps: _containers.RepeatedCompositeFieldContainer[NewStep]
+    after_position: int
+    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., steps: _Optional[_Iterable[_Union[NewStep, _Mapping]]] = ..., after_position: _Optional[int] = ...) -> None: ...
+
+class NewStep(_message.Message):
+    __slots__ = ("name", "timer", "event", "child", "signal")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    TIMER_FIELD_NUMBER: _ClassVar[int]
+    EVENT_FIELD_NUMBER: _ClassVar[int]
+    CHILD_FIELD_NUMBER: _ClassVar[int]
+    SIGNAL_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    timer: TimerStep
+    event: EventStep
+    child: ChildStep
+    signal: SignalStep
+    def __init__(self, name: _Optional[str] = ..., timer: _Optional[_Union[TimerStep, _Mapping]] = ..., event: _Optional[_Union[EventStep, _Mapping]] = ..., child: _Optional[_Union[ChildStep, _Mapping]] = ..., signal: _Optional[_Union[SignalStep, _Mapping]] = ...) -> None: ...
+
+class TimerStep(_message.Message):
+    __slots__ = ("delay", "at")
+    DELAY_FIELD_NUMBER: _ClassVar[int]
+    AT_FIELD_NUMBER: _ClassVar[int]
+    delay: _duration_pb2.Duration
+    at: _timestamp_pb2.Timestamp
+    def __init__(self, delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+
+class EventStep(_message.Message):
+    __slots__ = ("name", "key", "timeout", "only_new")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_FIELD_NUMBER: _ClassVar[int]
+    ONLY_NEW_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    key: str
+    timeout: _duration_pb2.Duration
+    only_new: bool
+    def __init__(self, name: _Optional[str] = ..., key: _Optional[str] = ..., timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., only_new: bool = ...) -> None: ...
+
+class ChildStep(_message.Message):
+    __slots__ = ("job", "detach")
+    JOB_FIELD_NUMBER: _ClassVar[int]
+    DETACH_FIELD_NUMBER: _ClassVar[int]
+    job: _jobs_pb2.JobSpec
+    detach: bool
+    def __init__(self, job: _Optional[_Union[_jobs_pb2.JobSpec, _Mapping]] = ..., detach: bool = ...) -> None: ...
+
+class SignalStep(_message.Message):
+    __slots__ = ("number", "timeout")
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_FIELD_NUMBER: _ClassVar[int]
+    number: int
+    timeout: _duration_pb2.Duration
+    def __init__(self, number: _Optional[int] = ..., timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+
+class OpenStepsResponse(_message.Message):
+    __slots__ = ("steps",)
+    STEPS_FIELD_NUMBER: _ClassVar[int]
+    steps: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.StepRecord]
+    def __init__(self, steps: _Optional[_Iterable[_Union[_jobs_pb2.StepRecord, _Mapping]]] = ...) -> None: ...
 
 class ConfirmStartRequest(_message.Message):
     __slots__ = ("job_id", "fence")
