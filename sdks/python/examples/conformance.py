@@ -11,6 +11,7 @@ import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
+from pathlib import Path
 from typing import Any
 
 import muster
@@ -112,6 +113,80 @@ if os.environ.get("CONFORMANCE_ECHO"):
     def echo(instructions: list[dict[str, Any]]) -> Any:
         """Unlike the raw handler, this one receives a value that the SDK has decoded."""
         return instructions[0]["value"]
+
+
+class Script:
+    """Runs the operations of a `durable` job."""
+
+    def __init__(self) -> None:
+        self._job = muster.current()
+        self._handles: dict[str, muster.StepHandle[Any]] = {}
+
+    def run(self, operation: dict[str, Any]) -> Any:
+        job = self._job
+        match operation["op"]:
+            case "step":
+                record = operation.get("record", False)
+                return job.step(operation["name"], lambda: self._function(operation), record_errors=record)
+            case "open":
+                self._handles[operation["wait"]["name"]] = self._open(operation["wait"])
+            case "gather":
+                return [self._value(result) for result in job.gather(map(self._open, operation["waits"]))]
+            case "race":
+                first = job.race(map(self._open, operation["waits"]))
+                return {"name": first.name, "value": self._value(first.result())}
+            case "catch":
+                try:
+                    return self.run(operation["body"])
+                except muster.StepFailed as failure:
+                    return {"failed": failure.name}
+            case "swallow":
+                with contextlib.suppress(BaseException):
+                    self.run(operation["body"])
+            case "log":
+                job.log(operation["text"])
+            case "fail":
+                raise muster.Permanent("the script failed the job")
+            case "block":
+                Path(operation["path"] + ".entered").touch()
+                while not os.path.exists(operation["path"]):
+                    time.sleep(0.02)
+            case _:
+                return self._value(self._open(operation).result())
+        return None
+
+    def _open(self, wait: dict[str, Any]) -> muster.StepHandle[Any]:
+        job, name, seconds = self._job, wait["name"], wait["ms"] / 1000 if "ms" in wait else None
+        match wait["op"]:
+            case "timer":
+                return job.timer(name, seconds)
+            case "event":
+                return job.expect(name, event=wait["event"], key=wait["key"], timeout=seconds)
+            case "signal":
+                return job.listen(name, timeout=seconds)
+            case "child":
+                child = durable.using(queue=job.queue).prepare(script=wait["script"])
+                return job.start(name, child, detach=wait.get("detach", False))
+            case "await":
+                return self._handles[name]
+            case op:
+                raise muster.Permanent(f"unknown operation {op}")
+
+    @staticmethod
+    def _function(step: dict[str, Any]) -> str:
+        if step.get("fail"):
+            raise RuntimeError("broken")
+        length = step.get("bytes", 32)
+        return os.urandom(length).hex()[:length]
+
+    @staticmethod
+    def _value(result: object) -> object:
+        return {"payload": result.json()} if isinstance(result, muster.Event) else result
+
+
+@app.job("durable")
+def durable(script: list[dict[str, Any]]) -> list[Any]:
+    return list(map(Script().run, script))
 
 
 def work() -> None:

@@ -35,7 +35,7 @@ def archive_files(paths: list[str]) -> None:
 
 @app.job("files.archive-many", max_attempts=5)
 def archive_many_files(paths: list[str]) -> None:
-    """Uses a checkpoint, because a job can have only 100 steps. The checkpoint lists the files that remain."""
+    """Uses a checkpoint, because a job can have only 1,000 steps. The checkpoint lists the files that remain."""
     job, errors = muster.current(), []
     remaining = job.resume(list(range(len(paths))))
     for index in remaining.copy():

@@ -69,7 +69,7 @@ async def ship(parcel: Parcel) -> Parcel:
 def fail(how: str):
     job = muster.current()
     if how == "large result":
-        return "x" * (64 << 10)
+        return "x" * (256 << 10)
     if how == "odd result":
         return object()
     if how == "long trace":
@@ -105,6 +105,11 @@ async def async_stages() -> int:
     if job.attempt == 1:
         raise RuntimeError("again")
     return first_run
+
+
+@app.job("relay", isolate=True)
+def relay() -> str:
+    return muster.current().receive("text").json(str)
 
 
 @app.job("inputs")

@@ -4,6 +4,7 @@ import json
 import subprocess
 import sys
 import uuid
+from datetime import datetime
 
 import pytest
 from harness import TESTS, TIMEOUT, WorkerProcess, environment, run_cli
@@ -89,6 +90,23 @@ for debug in (False, True):
     job = uuid.UUID(attempt["attributes"]["messaging.message.id"]).int
     expected = (0xABC, 0xDEF) if traceparent else (job, job % 2**64)
     assert (int(attempt["context"]["trace_id"], 16), int(attempt["parent_id"], 16)) == expected
+
+
+def test_each_wait_has_one_span_and_a_suspension_is_no_error(tmp_path):
+    program = """
+import muster.testing, traced_jobs as j
+with j.tracer.start_as_current_span("request"), muster.testing.record(j.app, inline=True):
+    j.durable.enqueue()
+"""
+    run_python("-c", program, SPAN_DIRECTORY=str(tmp_path))
+    spans, job = read_spans(tmp_path), "send default > process default"
+    assert paths(spans, "called") == [f"request > {job} > {job} > called"]
+    for name in ("child first", "timer second"):
+        assert paths(spans, name) == [f"request > {job} > {name}"]
+    [timer] = [span for span in spans if span["name"] == "timer second"]
+    start, end = (datetime.fromisoformat(timer[field].rstrip("Z")) for field in ("start_time", "end_time"))
+    assert (end - start).total_seconds() == pytest.approx(3_600)
+    assert {span["status"]["status_code"] for span in spans} == {"UNSET"}
 
 
 def test_outbox_continues_the_trace(cluster, postgres, queue, tmp_path):

@@ -49,6 +49,13 @@ def parent():
     muster.current().extend_batch([threaded.prepare(name="extension")])
 
 
+@app.job("durable")
+def durable():
+    job = muster.current()
+    job.call("first", threaded.prepare(name="called"))
+    job.sleep_for("second", "1h")
+
+
 @app.job("flaky", backoff=muster.Backoff.fixed(0))
 def flaky():
     job = muster.current()

@@ -30,6 +30,8 @@ from ._info import (
     Progress,
     Published,
     ScheduleInfo,
+    Signalled,
+    StepInfo,
     WatchToken,
     WorkflowInfo,
     WorkflowMember,
@@ -37,11 +39,12 @@ from ._info import (
 from ._keyring import Keyring
 from ._options import Backoff, NewJob, Options, Priority, Unique, WaitFor
 from ._outbox import Outbox
-from ._outcomes import Permanent, Retry, Snooze, Stopped, Throttled
+from ._outcomes import ChildFailed, Permanent, Retry, Snooze, StepFailed, StepMismatch, Stopped, Suspended, Throttled
 from ._resource import Resource
 from ._schedule import ScheduleOptions
 from ._settings import Settings
 from ._values import Duration
+from ._waits import ChildHandle, StepHandle
 from ._worker.worker import Worker
 from ._workflow import Workflow
 
@@ -54,6 +57,8 @@ __all__ = [
     "BatchHandle",
     "BatchInfo",
     "BulkEnqueueError",
+    "ChildFailed",
+    "ChildHandle",
     "Client",
     "ClusterError",
     "Context",
@@ -87,9 +92,15 @@ __all__ = [
     "ScheduleInfo",
     "ScheduleOptions",
     "Settings",
+    "Signalled",
     "Snooze",
+    "StepFailed",
+    "StepHandle",
+    "StepInfo",
+    "StepMismatch",
     "StopReason",
     "Stopped",
+    "Suspended",
     "Throttled",
     "Unique",
     "WaitFor",

@@ -33,6 +33,9 @@ class Codec:
     def for_event(self, name: str) -> Codec:
         return Codec(self.keyring, self.tenant, f"event:{name}")
 
+    def for_signal(self, name: str) -> Codec:
+        return self.for_event(f"signal:{name}")
+
     def encrypt_payload(self, payload: pb.Payload, distinction: str) -> None:
         """Encrypts in place. `distinction` identifies the call, so that only its retries have the same digest."""
         if self.keyring:

@@ -24,8 +24,18 @@ from ._status import Failure, Verdict
 M = TypeVar("M", bound=Message)
 
 _READS = ("Get", "List", "Wait", "Explain", "Preview", "CreateWatchToken")
-# These requests identify their own retries, by job id or fence. Other changes carry a request id.
-_SELF_IDENTIFYING = ("Enqueue", "KeepStep", "ConfirmStart", "ExtendBatch", "FetchJobs", "Heartbeat", "ReportAttempt")
+# These requests identify their own retries, by job id, signal id or fence. Other changes carry a request id.
+_SELF_IDENTIFYING = (
+    "Enqueue",
+    "KeepStep",
+    "OpenSteps",
+    "SignalJob",
+    "ConfirmStart",
+    "ExtendBatch",
+    "FetchJobs",
+    "Heartbeat",
+    "ReportAttempt",
+)
 # A large request gets more time: resending it too early would congest the link that it is waiting for.
 _SLOWEST_BYTES_PER_SECOND = 400_000
 # Channels inherited through fork. Closing them would disturb the parent's connections, so they are never released.
@@ -116,9 +126,18 @@ class Connection:
         return (yield from self.call_until(deadline, request, response, tenant, wait))[0]
 
     def call_until(
-        self, deadline: float, request: Message, response: type[M], tenant: str | None = None, wait: float = 0
+        self,
+        deadline: float,
+        request: Message,
+        response: type[M],
+        tenant: str | None = None,
+        wait: float = 0,
+        final: tuple[str, ...] = (),
     ) -> Op[tuple[M, bool]]:
-        """Returns the response, and whether an earlier attempt without a response may have taken effect."""
+        """Returns the response, and whether an earlier attempt without a response may have taken effect.
+
+        An error with one of the reasons in `final` is not retried, even if it is temporary.
+        """
         if self.intercept:
             return (yield from self.intercept(request, tenant)), False
         nodes, name = self.nodes, type(request).__name__
@@ -150,7 +169,7 @@ class Connection:
                 nodes.succeeded(node)
                 return result, maybe_done
             maybe_done |= writes and failure.verdict in (Verdict.UNANSWERED, Verdict.FOREIGN)
-            if failure.verdict in (Verdict.REJECTED, Verdict.FOREIGN):
+            if failure.verdict in (Verdict.REJECTED, Verdict.FOREIGN) or failure.reason in final:
                 break
             retries += 1
             if failure.retry_after is None:

@@ -2,38 +2,40 @@
 
 from __future__ import annotations
 
-import contextlib
 import contextvars
 import logging
 import math
 import numbers
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable
 from decimal import Decimal
-from functools import cached_property
 from typing import Any, Literal, Protocol, TypeAlias, TypeVar, cast
 
 from . import _json, _producer, _roundtrip, _tracing, _unset
 from . import _values as check
 from ._codec import Codec
 from ._connection import Connection
-from ._errors import DecryptionError, InvalidArgument, MusterError, NotDone
+from ._errors import DecryptionError, InvalidArgument, MusterError
 from ._handles import JobHandle
 from ._info import Event, Parent, error_info, job_state
 from ._notes import Notes
 from ._ops import Op, arun, awaitable, blocking, run
 from ._options import REPLAY_KEY, NewJob, forbid, is_debug
-from ._outcomes import CheckpointTooLarge, ChildRefused, StepNotKept, StepUnreadable, Stopped
+from ._outcomes import CheckpointTooLarge, ChildRefused, Stopped
 from ._proto import batches_pb2, jobs_pb2, workers_pb2
+from ._steps import Steps
 from ._values import Duration
+from ._waits import Waits
 
 T = TypeVar("T")
 
 StopReason: TypeAlias = Literal["cancelled", "lease_lost", "shutdown"]
 
-#: The limit on a result or checkpoint, after encryption.
-DATA_BYTES_MAX = 64 << 10
+# The limit on a checkpoint, after encryption.
+_CHECKPOINT_BYTES_MAX = 64 << 10
+
+_STEPS_LOCK = threading.RLock()
 
 CURRENT: contextvars.ContextVar[Context | None] = contextvars.ContextVar("muster_job", default=None)
 
@@ -58,8 +60,13 @@ class NoteSink(Protocol):
     def record(self, context: Context, change: Callable[[Notes], None], flush: bool = False) -> None: ...
 
 
-class Context:
+class Context(Waits):
     """One attempt of a job. Handlers get it from `muster.current()`."""
+
+    _step_state: Steps | None = None
+    _is_grouped = False
+    # The thread that calls the handler.
+    _thread = 0
 
     def __init__(self, job: workers_pb2.LeasedJob, connection: Connection, sink: NoteSink) -> None:
         self._job = job
@@ -68,7 +75,6 @@ class Context:
         self._received_at = time.monotonic()
         self._children: list[jobs_pb2.JobSpec] = []
         self._children_bytes = 0
-        self._used_steps: dict[str, object] = {}
         self._payload: tuple[bytes, str] | None = None
         self._wakeup: threading.Event | None = None
         #: Why the attempt must stop, or `None`. A timeout appears as `lease_lost`.
@@ -184,9 +190,16 @@ class Context:
     def _codec(self) -> Codec:
         return self._connection.codec(self._job.tenant, self._job.kind)
 
-    @cached_property
-    def _steps(self) -> dict[str, bytes]:
-        return {step.name: step.result for step in self._job.steps}
+    @property
+    def _steps(self) -> Steps:
+        if self._step_state is None:
+            with _STEPS_LOCK:
+                self._step_state = self._step_state or Steps(self)
+        return self._step_state
+
+    def _raise_if_suspended(self) -> None:
+        if self._step_state:
+            self._step_state.suspension.raise_if_decided()
 
     def _read_payload(self) -> tuple[bytes, str]:
         if self._payload is None:
@@ -198,6 +211,8 @@ class Context:
             self.stop_reason = reason
         if self._wakeup:
             self._wakeup.set()
+        if self._step_state:
+            self._step_state.suspension.wake()
 
     def raise_if_stopped(self) -> None:
         """Raises `Stopped` if the job was cancelled, its lease was lost, or the worker is shutting down."""
@@ -205,7 +220,7 @@ class Context:
             raise Stopped(self.stop_reason)
 
     def sleep(self, duration: Duration) -> None:
-        """Blocks like `time.sleep`, but raises `Stopped` as soon as the attempt must stop."""
+        """Blocks like `time.sleep`, but raises `Stopped` as soon as the attempt must stop. See `sleep_for`."""
         self._wakeup = wakeup = self._wakeup or threading.Event()
         if not self.stop_reason:
             wakeup.wait(check.seconds("duration", duration))
@@ -230,7 +245,12 @@ class Context:
         self._sink.record(self, lambda notes: setattr(notes, "progress", progress))
 
     def log(self, text: str) -> None:
-        """Adds a line to the attempt's log. Records of the `logging` module are added automatically."""
+        """Adds a line to the attempt's log. Records of the `logging` module are added automatically.
+
+        A resumed handler's lines are dropped until it reaches the point at which it was suspended.
+        """
+        if self._job.timeline and self._steps.is_replaying:
+            return self.heartbeat()
         line = jobs_pb2.LogLine(text=self._codec.encrypt_text(str(text)))
         line.at.FromNanoseconds(time.time_ns())
         self._sink.record(self, lambda notes: notes.add_line(line))
@@ -238,8 +258,8 @@ class Context:
     def checkpoint(self, state: object) -> None:
         """Saves JSON state for the next attempt. It becomes durable within about two seconds, not on return."""
         data = self._codec.encrypt_result(self.id, _roundtrip.encode("checkpoint", state, type(state)))
-        if len(data) > DATA_BYTES_MAX:
-            raise CheckpointTooLarge(f"the checkpoint has {len(data)} bytes; the limit is {DATA_BYTES_MAX}")
+        if len(data) > _CHECKPOINT_BYTES_MAX:
+            raise CheckpointTooLarge(f"the checkpoint has {len(data)} bytes; the limit is {_CHECKPOINT_BYTES_MAX}")
         self._sink.record(self, lambda notes: setattr(notes, "checkpoint", data), flush=True)
 
     def resume(self, default: T, *, type: Any = Any) -> T:
@@ -252,61 +272,51 @@ class Context:
         state: T = _json.decode("checkpoint", data, type) if data else default
         return state
 
-    def step(self, name: str, function: Callable[[], T], *, type: Any = Any) -> T:
+    def step(self, name: str, function: Callable[[], T], *, type: Any = Any, record_errors: bool = False) -> T:
         """Runs `function` unless an earlier attempt completed this step, and stores its result durably.
 
         The result is returned as decoded from JSON, so that every attempt sees the same value. Pass `type` to
         convert it to a dataclass or another annotated type. Each step of an attempt needs its own name.
+
+        With `record_errors`, an exception is stored too, and this call and all its replays raise `StepFailed`.
+        `Retry`, `Snooze` and `Throttled` are never stored.
         """
-        with self._using_step(name):
-            if name not in self._steps:
+        steps = self._steps
+        with steps.using((check.text("name", name, 128, 1), 0), jobs_pb2.STEP_TYPE_FUNCTION) as is_new:
+            if is_new:
                 self.raise_if_stopped()
-                run(self._keep_step(name, function(), type))
-            result: T = self._step_result(name, type)
-        return result
+                with steps.running_function():
+                    try:
+                        result = function()
+                    except Exception as error:
+                        if not (record_errors and steps.is_recordable(error)):
+                            raise
+                        run(steps.keep_error(name, error))
+                    else:
+                        run(steps.keep_result(name, result, type))
+            if name in steps.results:
+                return cast(T, steps.result(name, type))
+        steps.raise_failure([steps.records[name, 0]])
 
-    async def astep(self, name: str, function: Callable[[], Awaitable[T]], *, type: Any = Any) -> T:
+    async def astep(
+        self, name: str, function: Callable[[], Awaitable[T]], *, type: Any = Any, record_errors: bool = False
+    ) -> T:
         """The async variant of `step`."""
-        with self._using_step(name):
-            if name not in self._steps:
-                await arun(self._keep_step(name, await function(), type))
-            result: T = self._step_result(name, type)
-        return result
-
-    @contextlib.contextmanager
-    def _using_step(self, name: str) -> Iterator[None]:
-        # `setdefault` is atomic, so two threads cannot both use the name.
-        use = object()
-        if self._used_steps.setdefault(check.text("name", name, 128, 1), use) is not use:
-            raise StepNotKept(f"this attempt has already used the step name {name!r}; give each step its own name")
-        try:
-            yield
-        except BaseException:
-            # The handler may catch the error and try the step again.
-            del self._used_steps[name]
-            raise
-
-    def _step_result(self, name: str, type: Any) -> Any:
-        try:
-            return _json.decode(f"step {name!r}", self._codec.decrypt_result(self._steps[name]), type)
-        except ValueError as error:
-            raise StepUnreadable(str(error)) from None
-
-    def _keep_step(self, name: str, result: object, type: Any) -> Op[None]:
-        result = _roundtrip.keep_unset(result, type) if type is not Any else result
-        try:
-            data = self._codec.encrypt_result(self.id, _roundtrip.encode(f"step {name!r}", result, type))
-        except InvalidArgument as error:
-            raise StepUnreadable(str(error)) from None
-        request = workers_pb2.KeepStepRequest(job_id=self.id, fence=self.fence, step={"name": name, "result": data})
-        try:
-            yield from self._connection.call(request, workers_pb2.KeepStepResponse, self.tenant)
-        except NotDone as error:
-            # A rejected feature level is temporary: an operator can raise it before the next attempt.
-            if error.code == "INVALID_ARGUMENT" and error.field != "level":
-                raise StepNotKept(f"step {name!r} cannot be stored: {error}") from None
-            raise
-        self._steps[name] = data
+        steps = self._steps
+        with steps.using((check.text("name", name, 128, 1), 0), jobs_pb2.STEP_TYPE_FUNCTION) as is_new:
+            if is_new:
+                with steps.running_function():
+                    try:
+                        result = await function()
+                    except Exception as error:
+                        if not (record_errors and steps.is_recordable(error)):
+                            raise
+                        await arun(steps.keep_error(name, error))
+                    else:
+                        await arun(steps.keep_result(name, result, type))
+            if name in steps.results:
+                return cast(T, steps.result(name, type))
+        steps.raise_failure([steps.records[name, 0]])
 
     def on_success(self, job: NewJob[Any]) -> None:
         """Enqueues a child job atomically with this attempt's success, and not at all if the attempt fails."""

@@ -64,6 +64,14 @@ class OutcomeUnknown(ClusterError):
     """The call may have taken effect. Repeating an enqueue with `id=error.job_id` is safe."""
 
 
+NEEDS_DURABLE_FUNCTIONS = "durable functions need release 0.4 on every node, followed by `muster cluster upgrade`"
+
+
+def lacks_feature(error: ClusterError) -> bool:
+    """Returns whether the node's release or the cluster's feature level is too old for the call."""
+    return error.code == "UNIMPLEMENTED" or (error.code == "INVALID_ARGUMENT" and error.field == "level")
+
+
 class BulkEnqueueError(MusterError):
     """Some jobs of `enqueue_many` failed. `results` has a `JobHandle` or a `ClusterError` per job, in order."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import threading
 import traceback
 from collections.abc import Iterator
 from typing import Any
@@ -10,16 +11,25 @@ from typing import Any
 from . import _results, _tracing
 from . import _values as check
 from ._app import App
-from ._context import CURRENT, DATA_BYTES_MAX, Context
+from ._context import CURRENT, Context
 from ._errors import InvalidArgument
 from ._handler import Handler
 from ._logs import DEBUG_LEVEL
-from ._outcomes import Permanent, ResultInvalid, ResultTooLarge, Retry, Snooze, Throttled
-from ._proto import jobs_pb2
+from ._outcomes import (
+    Permanent,
+    ResultInvalid,
+    ResultTooLarge,
+    Retry,
+    Snooze,
+    StepFailed,
+    Suspended,
+    Throttled,
+    exception_error,
+)
 from ._proto import workers_pb2 as pb
 
-#: The attribute of an exception that replaces the name of its type as the error class.
-ERROR_CLASS = "_muster_error_class"
+# The limit on a result, after encryption.
+_RESULT_BYTES_MAX = 256 << 10
 
 
 def _observed(context: Context) -> contextlib.AbstractContextManager[object]:
@@ -35,28 +45,44 @@ def _debugged(span: contextlib.AbstractContextManager[object]) -> Iterator[None]
 
 
 def execute(app: App, handler: Handler, context: Context) -> Any:
-    token = CURRENT.set(context)
+    """Raises `Suspended` if the job is suspended, even if the handler or a middleware has caught that exception."""
+    token, context._thread = CURRENT.set(context), threading.get_ident()
     try:
         with _observed(context):
             if not app._middleware:
-                return handler.call(context)
+                return _call(handler, context)
             with contextlib.ExitStack() as stack:
-                for middleware in app._middleware:
-                    stack.enter_context(middleware(context))
-                return handler.call(context)
+                _enter_middleware(app, context, stack)
+                return _call(handler, context)
     finally:
         CURRENT.reset(token)
+
+
+def _call(handler: Handler, context: Context) -> Any:
+    try:
+        return handler.call(context)
+    finally:
+        context._raise_if_suspended()
 
 
 async def aexecute(app: App, handler: Handler, context: Context) -> Any:
-    token = CURRENT.set(context)
+    token, context._thread = CURRENT.set(context), threading.get_ident()
     try:
         with _observed(context), contextlib.ExitStack() as stack:
-            for middleware in app._middleware:
-                stack.enter_context(middleware(context))
-            return await handler.call(context)
+            if app._middleware:
+                _enter_middleware(app, context, stack)
+            try:
+                return await handler.call(context)
+            finally:
+                context._raise_if_suspended()
     finally:
         CURRENT.reset(token)
+
+
+def _enter_middleware(app: App, context: Context, stack: contextlib.ExitStack) -> None:
+    stack.callback(context._raise_if_suspended)
+    for middleware in app._middleware:
+        stack.enter_context(middleware(context))
 
 
 def encode_result(context: Context, result: Any, kind: str, annotation: Any) -> bytes:
@@ -67,8 +93,8 @@ def encode_result(context: Context, result: Any, kind: str, annotation: Any) -> 
         raise ResultInvalid(str(error)) from None
     if data:
         data = context._codec.encrypt_result(context.id, data)
-        if len(data) > DATA_BYTES_MAX:
-            raise ResultTooLarge(f"the result has {len(data)} bytes; the limit is {DATA_BYTES_MAX}")
+        if len(data) > _RESULT_BYTES_MAX:
+            raise ResultTooLarge(f"the result has {len(data)} bytes; the limit is {_RESULT_BYTES_MAX}")
     return data
 
 
@@ -83,12 +109,6 @@ def success_report(handler: Handler, context: Context, result: Any) -> pb.Attemp
     return report
 
 
-def job_error(error_class: str, message: str) -> jobs_pb2.JobError:
-    error = jobs_pb2.JobError(message=message)
-    setattr(error, "class", check.truncate(error_class, 128))
-    return error
-
-
 def _stack_trace(exception: BaseException) -> str:
     """Formats an exception and its causes, starting at the handler instead of the worker's own frames."""
     trace = exception.__traceback__
@@ -98,12 +118,10 @@ def _stack_trace(exception: BaseException) -> str:
 
 
 def failure_report(context: Context, exception: BaseException) -> pb.AttemptReport:
-    try:
-        message = str(exception)
-    except Exception:
-        message = "str() of the exception failed"
-    error_class = vars(exception).get(ERROR_CLASS, type(exception).__name__)
-    error = job_error(error_class, context._codec.encrypt_text(message))
+    steps = context._step_state
+    if steps and steps.suspension.report and isinstance(exception, Suspended):
+        return steps.suspension.report
+    error = exception_error(exception, context._codec)
     report = pb.AttemptReport(job_id=context.id, fence=context.fence)
     if isinstance(exception, Snooze):
         report.snoozed.CopyFrom(pb.Snoozed(delay=check.duration("after", exception.after), error=error))
@@ -120,4 +138,6 @@ def failure_report(context: Context, exception: BaseException) -> pb.AttemptRepo
             else None
         )
         report.failed.CopyFrom(pb.Failed(error=error, not_retryable=permanent, retry_after=delay))
+        if steps and isinstance(exception, StepFailed):
+            report.failed.failed_steps.extend(steps.failed_steps(exception))
     return report

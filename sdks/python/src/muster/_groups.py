@@ -29,6 +29,7 @@ class GroupedJob(Generic[R]):
     def __init__(self, context: Context, arguments: dict[str, Any]) -> None:
         #: The context of this job's attempt. Each job can be cancelled or time out independently.
         self.context = context
+        context._is_grouped = True
         #: The arguments that the job was enqueued with, converted to their annotated types.
         self.arguments = arguments
         self._outcome: Future[tuple[Any, BaseException | None, TracebackType | None]] = Future()

@@ -12,12 +12,13 @@ import grpc
 from . import _results, _status
 from . import _values as check
 from ._connection import Connection
-from ._errors import JobFailed, NotDone, NotFound, WaitTimeout
+from ._errors import NEEDS_DURABLE_FUNCTIONS, ClusterError, JobFailed, NotDone, NotFound, WaitTimeout, lacks_feature
 from ._fork import gate
 from ._info import (
     BatchInfo,
     JobInfo,
     JobState,
+    Signalled,
     WatchToken,
     WorkflowInfo,
     batch_info,
@@ -27,7 +28,7 @@ from ._info import (
 )
 from ._nodes import backoff
 from ._ops import Op, Read, arun, awaitable, blocking, run
-from ._options import R
+from ._options import R, build_payload
 from ._proto import batches_pb2, replay_pb2, watch_pb2, workflows_pb2
 from ._proto import jobs_pb2 as pb
 from ._status import Failure, Verdict
@@ -132,9 +133,36 @@ class JobHandle(Generic[R]):
         request = pb.CancelJobRequest(id=self.id, grace=check.optional_duration("grace", grace, 0, MONTH))
         return job_state((yield from self._connection.call(request, pb.CancelJobResponse, self._tenant)).state)
 
-    def _redrive(self) -> Op[JobHandle[R]]:
-        """Creates a new job from this dead, cancelled or expired one. A second call returns the same job."""
+    def _signal(self, name: str, payload: object = None, *, signal_id: str | None = None) -> Op[Signalled]:
+        """Sends a signal, which the job stores until its handler receives it. A repeated `signal_id` has no effect."""
+        request = pb.SignalJobRequest(
+            id=self.id,
+            name=check.text("name", name, 128, 1),
+            payload=build_payload(payload),
+            signal_id=check.new_id() if signal_id is None else check.text("signal_id", signal_id, 256, 1),
+        )
+        self._connection.codec(self._tenant, "").for_signal(name).encrypt_payload(request.payload, request.signal_id)
+        try:
+            response = yield from self._connection.call(request, pb.SignalJobResponse, self._tenant)
+        except ClusterError as error:
+            if lacks_feature(error):
+                raise NotDone(NEEDS_DURABLE_FUNCTIONS, error.code, error.reason) from None
+            raise
+        # A generated id can only have matched a retry of this call.
+        return Signalled(response.job_id, response.signal_number, response.existed and signal_id is not None)
+
+    def _redrive(self, *, from_step: str | None = None) -> Op[JobHandle[R]]:
+        """Creates a new job from this dead, cancelled or expired one. A second call returns the same job.
+
+        The new job inherits the completed steps, except `from_step` and the steps that were recorded after it.
+        """
         request = pb.RedriveJobRequest(id=self.id)
+        if from_step is not None:
+            request.from_step = check.text("from_step", from_step, 128, 1)
+            # A node of release 0.3, which sends no timeline, would ignore the field and skip the step.
+            if not (yield from self._get()).timeline:
+                problem = f"job {self.id} has no steps, or the node does not list them: {NEEDS_DURABLE_FUNCTIONS}"
+                raise NotDone(problem, "INVALID_ARGUMENT", "OUT_OF_RANGE", "from_step")
         job = (yield from self._connection.call(request, pb.RedriveJobResponse, self._tenant)).job
         return JobHandle(self._connection, job.id, job.existed, self._tenant, self._result_type)
 
@@ -155,6 +183,7 @@ class JobHandle(Generic[R]):
     wait, await_finished = blocking(_wait), awaitable(_wait)
     result, aresult = blocking(_result), awaitable(_result)
     cancel, acancel = blocking(_cancel), awaitable(_cancel)
+    signal, asignal = blocking(_signal), awaitable(_signal)
     redrive, aredrive = blocking(_redrive), awaitable(_redrive)
     replay, areplay = blocking(_replay), awaitable(_replay)
     watch_token, awatch_token = blocking(_watch_token), awaitable(_watch_token)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal, TypeAlias, TypeVar, overload
 
 from . import _json
 from ._codec import Codec
@@ -16,6 +16,10 @@ from ._proto import jobs_pb2 as pb
 JobState: TypeAlias = Literal[
     "scheduled", "blocked", "available", "running", "retrying", "succeeded", "dead", "cancelled", "expired", "unknown"
 ]
+StepType: TypeAlias = Literal["function", "timer", "event", "child", "signal", "unknown"]
+StepState: TypeAlias = Literal["pending", "succeeded", "failed", "timed_out", "unknown"]
+
+T = TypeVar("T")
 
 
 def _name(values: Any, prefix: str, number: int, default: str = "unknown") -> Any:
@@ -26,6 +30,16 @@ def _name(values: Any, prefix: str, number: int, default: str = "unknown") -> An
 
 def job_state(number: int) -> JobState:
     state: JobState = _name(pb.JobState, "JOB_STATE_", number)
+    return state
+
+
+def step_type(number: int) -> StepType:
+    type: StepType = _name(pb.StepType, "STEP_TYPE_", number)
+    return type
+
+
+def step_state(number: int) -> StepState:
+    state: StepState = _name(pb.StepState, "STEP_STATE_", number)
     return state
 
 
@@ -64,7 +78,7 @@ class Progress:
 
 @dataclass(frozen=True)
 class AttemptInfo:
-    """`outcome` is `running`, `succeeded`, `failed`, `timed_out`, `crashed`, `handed_back` and so on."""
+    """`outcome` is `running`, `succeeded`, `failed`, `timed_out`, `crashed`, `suspended` and so on."""
 
     number: int
     fence: int
@@ -76,6 +90,46 @@ class AttemptInfo:
     ended_at: datetime | None
     error: ErrorInfo | None
     log: list[str]
+
+
+@dataclass(frozen=True)
+class StepInfo:
+    """A step or signal of a job. Fields that do not apply to its type are empty."""
+
+    name: str
+    #: The number of a signal among the job's signals of that name, starting at 1.
+    signal_number: int
+    type: StepType
+    state: StepState
+    #: Whether the job's most recent suspension waits or waited for this step.
+    awaited: bool
+    opened_at: datetime | None
+    completed_at: datetime | None
+    #: When the timer completes or the wait times out.
+    until: datetime | None
+    error: ErrorInfo | None
+    event: str
+    event_key: str
+    child_id: str
+    child_kind: str
+
+
+def step_info(record: pb.StepRecord, codec: Codec) -> StepInfo:
+    return StepInfo(
+        name=record.name,
+        signal_number=record.signal_number,
+        type=step_type(record.type),
+        state=step_state(record.state),
+        awaited=record.awaited,
+        opened_at=_time(record, "opened_at"),
+        completed_at=_time(record, "completed_at"),
+        until=_time(record, "until"),
+        error=error_info(record, Codec(codec.keyring, codec.tenant, record.child_kind or codec.kind)),
+        event=record.event,
+        event_key=record.event_key,
+        child_id=record.child_id,
+        child_kind=record.child_kind,
+    )
 
 
 @dataclass(frozen=True)
@@ -107,10 +161,17 @@ class JobInfo:
     #: The name of the API key or user that enqueued the job. Empty if the caller did not authenticate.
     enqueued_by: str
     parent: str
+    #: If a step of the job `parent` started this job, the name of that step.
+    parent_step: str
     batch: str
     workflow: str
     schedule: str
+    #: Whether the job is blocked because its handler is waiting for steps.
+    suspended: bool
+    #: The names of the function steps whose results are stored.
     steps: list[str]
+    #: All steps and signals, in the order in which they were recorded.
+    timeline: list[StepInfo] = field(repr=False)
     history: list[AttemptInfo] = field(repr=False)
     payload: bytes = field(repr=False)
     content_type: str
@@ -134,6 +195,11 @@ class JobInfo:
         return _json.decode("result", self.result_bytes)
 
 
+def _outcome(attempt: pb.Attempt) -> str:
+    outcome: str = _name(pb.AttemptEnd, "ATTEMPT_END_", attempt.end, "unknown" if attempt.end else "running")
+    return "suspended" if attempt.suspended else outcome
+
+
 def job_info(job: pb.Job, codec: Codec) -> JobInfo:
     payload, content_type = job.payload.data, job.payload.content_type
     with contextlib.suppress(DecryptionError, DecodeError):
@@ -144,7 +210,7 @@ def job_info(job: pb.Job, codec: Codec) -> JobInfo:
             fence=attempt.fence,
             worker=attempt.worker,
             build=attempt.build,
-            outcome=_name(pb.AttemptEnd, "ATTEMPT_END_", attempt.end, "unknown" if attempt.end else "running"),
+            outcome=_outcome(attempt),
             started_at=_time(attempt, "started_at"),
             ended_at=_time(attempt, "ended_at"),
             error=error_info(attempt, codec),
@@ -176,10 +242,13 @@ def job_info(job: pb.Job, codec: Codec) -> JobInfo:
         origin=_name(pb.JobOrigin, "JOB_ORIGIN_", job.origin),
         enqueued_by=job.enqueued_by,
         parent=job.parent,
+        parent_step=job.parent_step,
         batch=job.batch,
         workflow=job.workflow,
         schedule=job.schedule,
+        suspended=job.suspended,
         steps=[step.name for step in job.steps],
+        timeline=[step_info(record, codec) for record in job.timeline],
         history=history,
         payload=payload,
         content_type=content_type,
@@ -212,15 +281,31 @@ class Parent:
 
 @dataclass(frozen=True)
 class Event:
-    """The event that the current job waited for."""
+    """An event or signal that the current job has received."""
 
     name: str
     id: str
     payload: bytes = field(repr=False)
     content_type: str
 
-    def json(self) -> Any:
-        return _json.decode("event payload", self.payload)
+    @overload
+    def json(self, type: type[T]) -> T: ...
+    @overload
+    def json(self, type: Any = Any) -> Any: ...
+    def json(self, type: Any = Any) -> Any:
+        """Parses the payload as `type`, such as a dataclass. Raises `DecodeError` if it does not fit."""
+        return _json.decode("event payload", self.payload, type)
+
+
+@dataclass(frozen=True)
+class Signalled:
+    """`job_id` is the job that received the signal, which is a new job after a redrive."""
+
+    job_id: str
+    #: The signal's number among the job's signals of that name, starting at 1.
+    number: int
+    #: Whether the job had already received a signal with the given `signal_id`.
+    existed: bool
 
 
 @dataclass(frozen=True)

@@ -68,6 +68,8 @@ def run(op: Op[T]) -> T:
                 step = op.send(result)
     except StopIteration as done:
         return done.value  # type: ignore[no-any-return]
+    finally:
+        op.close()
 
 
 async def arun(op: Op[T]) -> T:
@@ -82,6 +84,8 @@ async def arun(op: Op[T]) -> T:
                 step = op.send(result)
     except StopIteration as done:
         return done.value  # type: ignore[no-any-return]
+    finally:
+        op.close()
 
 
 def _perform(step: Step) -> Any:

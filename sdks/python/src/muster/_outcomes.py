@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
-from ._values import MONTH, Duration, seconds
+from ._codec import Codec
+from ._info import JobState
+from ._proto import jobs_pb2
+from ._values import MONTH, Duration, seconds, truncate
+
+#: The attribute of an exception that replaces the name of its type as the error class.
+ERROR_CLASS = "_muster_error_class"
 
 
 class Permanent(Exception):
@@ -41,6 +47,58 @@ class Stopped(BaseException):
     """
 
 
+class Suspended(BaseException):
+    """Raised by a wait to end this run of the handler, which runs again from the start when the job resumes.
+
+    Like `Stopped`, it is not caught by `except Exception`. The job is suspended even if the handler catches it.
+    """
+
+
+class StepFailed(Permanent):
+    """A step has failed, and fails in the same way on every replay. `type` and `message` describe its error."""
+
+    def __init__(self, name: str, type: str, message: str) -> None:
+        super().__init__(name, type, message)
+        self.name = name
+        self.type = type
+        self.message = message
+
+    def __str__(self) -> str:
+        return f"step {self.name!r} failed with {self.type}: {self.message}"
+
+
+class ChildFailed(StepFailed):
+    """The child job of a step is dead, cancelled or expired."""
+
+    def __init__(self, name: str, type: str, message: str, job_id: str, state: JobState) -> None:
+        super().__init__(name, type, message)
+        self.args += (job_id, state)
+        self.job_id = job_id
+        self.state = state
+
+    def __str__(self) -> str:
+        return f"the child job {self.job_id} of step {self.name!r} is {self.state}: {self.type}: {self.message}"
+
+
+class StepMismatch(Exception):
+    """The job has a step of another type with the same name. The job is retried, so that a rollback repairs it."""
+
+
+def job_error(error_class: str, message: str) -> jobs_pb2.JobError:
+    error = jobs_pb2.JobError(message=message)
+    setattr(error, "class", truncate(error_class, 128))
+    return error
+
+
+def exception_error(exception: BaseException, codec: Codec) -> jobs_pb2.JobError:
+    """Returns the class and message with which the cluster stores an exception."""
+    try:
+        message = str(exception)
+    except Exception:
+        message = "str() of the exception failed"
+    return job_error(vars(exception).get(ERROR_CLASS, type(exception).__name__), codec.encrypt_text(message))
+
+
 def _delay(value: Duration) -> float:
     # The delay often comes from a Retry-After header, so an excessive one is capped instead of rejected.
     return min(seconds("after", value, 0, float("inf")), MONTH)
@@ -63,7 +121,7 @@ class ResultInvalid(Permanent):
 
 
 class ResultTooLarge(Permanent):
-    """The result exceeds 64 KiB."""
+    """The result exceeds 256 KiB."""
 
 
 class CheckpointTooLarge(Permanent):
@@ -75,7 +133,7 @@ class StepUnreadable(Permanent):
 
 
 class StepNotKept(Permanent):
-    """A step's name was used twice, or the cluster rejected its name or size and would do so again."""
+    """A step's name was used twice, or the step is invalid or too large, and would be so again."""
 
 
 class ChildRefused(Permanent):

@@ -10,6 +10,7 @@ from opentelemetry import context, trace
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from . import __version__
+from ._info import step_state, step_type
 from ._options import is_debug
 from ._outcomes import Snooze, Throttled
 from ._proto import events_pb2, jobs_pb2, workers_pb2
@@ -84,6 +85,25 @@ class Spans:
                 yield
         finally:
             context.detach(token)
+
+    def wait(self, record: jobs_pb2.StepRecord) -> None:
+        attributes = {
+            "muster.step.name": record.name,
+            "muster.step.type": step_type(record.type),
+            "muster.step.state": step_state(record.state),
+        }
+        if record.child_id:
+            attributes["muster.step.child_id"] = record.child_id
+        end = record.completed_at.ToNanoseconds()
+        # A signal that arrived before its wait has no opening time.
+        start = record.opened_at.ToNanoseconds() or end
+        span = self._tracer.start_span(
+            f"{step_type(record.type)} {record.name}", attributes=attributes, start_time=start
+        )
+        if record.state == jobs_pb2.STEP_STATE_FAILED:
+            span.set_attribute("error.type", getattr(record.error, "class"))
+            span.set_status(trace.StatusCode.ERROR)
+        span.end(end)
 
     def flush(self) -> None:
         if force_flush := getattr(trace.get_tracer_provider(), "force_flush", None):

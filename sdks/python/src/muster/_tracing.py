@@ -48,6 +48,12 @@ def process(job: workers_pb2.LeasedJob, encrypted: bool) -> contextlib.AbstractC
     return spans.process(job, encrypted) if spans else _UNTRACED
 
 
+def wait(record: jobs_pb2.StepRecord) -> None:
+    """Emits a span for a wait that has completed, as a child of the current span."""
+    if spans := _active():
+        spans.wait(record)
+
+
 def flush() -> None:
     """Exports buffered spans, for a process that exits without running `atexit` functions."""
     if spans := _active():

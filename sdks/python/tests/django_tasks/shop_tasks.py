@@ -49,6 +49,16 @@ def block(directory):
 
 
 @task
+def approve():
+    return muster.current().receive("approval").json()
+
+
+@task
+async def approve_async():
+    return (await muster.current().areceive("approval")).json()
+
+
+@task
 def text(length):
     return "x" * length
 

@@ -49,6 +49,17 @@ def finished(result):
     return result
 
 
+@pytest.mark.parametrize("task", [shop.approve, shop.approve_async], ids=["sync", "async"])
+def test_task_can_suspend(client, task):
+    result = task.enqueue()
+    handle = client.handle(result.id)
+    eventually(lambda: handle.get().suspended)
+    handle.signal("approval", "yes")
+    assert (finished(result).return_value, result.errors) == ("yes", [])
+    signals = [line for attempt in handle.get().history for line in attempt.log if line.startswith("signal")]
+    assert signals == ["signal RUNNING", "signal SUCCESSFUL"]
+
+
 def test_result_and_signals(client):
     result = shop.add.enqueue(1, b=2)
     assert result.status == TaskResultStatus.READY
@@ -77,7 +88,7 @@ def test_failure_is_a_dead_job(client):
 
 
 def test_result_that_cannot_be_stored_is_signalled_as_a_failure(client):
-    job = client.handle(finished(shop.text.enqueue(100_000)).id).get()
+    job = client.handle(finished(shop.text.enqueue(300_000)).id).get()
     assert (job.state, job.error.type) == ("dead", "ResultTooLarge")
     assert [line for line in job.history[0].log if line.startswith("signal")] == ["signal RUNNING", "signal FAILED"]
 

@@ -12,8 +12,8 @@ from collections.abc import Iterable
 
 from .._app import App
 from .._errors import ClusterError
-from .._execute import job_error
 from .._notes import Notes
+from .._outcomes import job_error
 from .._proto import jobs_pb2
 from .._proto import workers_pb2 as pb
 from .attempt import Attempt

@@ -22,7 +22,6 @@ from google.protobuf.message import Message
 from kombu.utils.encoding import ensure_bytes
 
 from .. import _values as check
-from .._context import DATA_BYTES_MAX
 from .._errors import ClusterError, MusterError, NotFound
 from .._handles import describe
 from .._info import JobInfo
@@ -39,6 +38,8 @@ from ._results import error_of, state_of
 
 M = TypeVar("M", bound=Message)
 
+# A larger value is stored as a record instead. Release 0.3 accepts no larger result.
+_RESULT_BYTES_MAX = 64 << 10
 _FORGOTTEN = "muster.forgotten"
 # A task's final state is among its latest jobs and records, even if a retry overtakes the record of that retry.
 _LATEST = 20
@@ -143,7 +144,7 @@ class Backend(BaseBackend):
     def _succeed(self, attempt: dict[str, Any], data: bytes) -> bool:
         """Finishes the job with this result. Returns false if the result is too large for that."""
         result = self._connection.codec(attempt["tenant"], attempt["kind"]).encrypt_result(attempt["id"], data)
-        if len(result) > DATA_BYTES_MAX:
+        if len(result) > _RESULT_BYTES_MAX:
             return False
         report = workers_pb2.AttemptReport(job_id=attempt["id"], fence=attempt["fence"], succeeded={"result": result})
         try:

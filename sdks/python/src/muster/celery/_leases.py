@@ -22,8 +22,8 @@ from google.protobuf.message import Message
 from .. import _values as check
 from .._codec import Codec
 from .._errors import ClusterError
-from .._execute import job_error
 from .._ops import arun
+from .._outcomes import job_error
 from .._proto import jobs_pb2
 from .._proto import workers_pb2 as pb
 from ._config import Config

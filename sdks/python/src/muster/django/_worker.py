@@ -19,8 +19,8 @@ from django.utils.json import normalize_json
 
 from .._app import App
 from .._context import Context
-from .._execute import ERROR_CLASS, encode_result
-from .._outcomes import Permanent, Snooze, Stopped, Throttled
+from .._execute import encode_result
+from .._outcomes import ERROR_CLASS, Permanent, Snooze, Stopped, Suspended, Throttled
 from ._backend import VERSION, Backend, update
 
 #: The environment variables that pass the command's options to the handler processes.
@@ -79,8 +79,11 @@ def _run(result: TaskResult, job: Context) -> Any:
     task_started.send_robust(type(result.task.get_backend()), task_result=result)
     context = [TaskContext(task_result=result)] if result.task.takes_context else []
     try:
-        value = normalize_json(result.task.call(*context, *result.args, **result.kwargs))
-    except (Snooze, Throttled, Stopped):
+        try:
+            value = normalize_json(result.task.call(*context, *result.args, **result.kwargs))
+        finally:
+            job._raise_if_suspended()
+    except (Snooze, Throttled, Stopped, Suspended):
         raise
     except BaseException as error:
         if job.attempt >= job.max_attempts or isinstance(error, Permanent):

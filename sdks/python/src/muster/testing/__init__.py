@@ -2,7 +2,7 @@
 
 from ._attempt import Attempt, RecordedJob
 from ._process import ServerError
-from ._recorder import RecordedEvent, Recorder, arun, record, run
+from ._recorder import RecordedEvent, RecordedSignal, Recorder, arun, record, run
 from ._server import Fault, Server, ServerStatus
 
 __all__ = [
@@ -10,6 +10,7 @@ __all__ = [
     "Fault",
     "RecordedEvent",
     "RecordedJob",
+    "RecordedSignal",
     "Recorder",
     "Server",
     "ServerError",

@@ -18,13 +18,14 @@ from .._codec import Codec
 from .._context import Context, StopReason
 from .._errors import InvalidArgument
 from .._execute import aexecute, execute, failure_report, success_report
-from .._info import Progress, progress_info
+from .._info import Progress, StepInfo, progress_info, step_info
 from .._logs import LogCapture
 from .._notes import Notes
 from .._options import R
-from .._outcomes import Stopped
+from .._outcomes import Stopped, Suspended
 from .._proto import jobs_pb2, workers_pb2
 from .._values import to_seconds
+from ._timeline import Timeline
 
 
 @dataclass(frozen=True)
@@ -79,7 +80,12 @@ class Attempt(Generic[R]):
     #: The jobs that the handler enqueued directly or added to its batch.
     enqueued: list[RecordedJob]
     log: list[str]
+    #: The child jobs that steps have started, by step name.
+    started: dict[str, RecordedJob]
+    #: All steps and signals, in the order in which they were recorded.
+    timeline: list[StepInfo]
     _result: R = field(repr=False)
+    _timeline: Timeline = field(repr=False, compare=False)
 
     @property
     def result(self) -> R:
@@ -107,6 +113,20 @@ class Execution:
         self.report = workers_pb2.AttemptReport()
         self.exception: BaseException | None = None
 
+    def resumed(self, timeline: Timeline, fence: int) -> Execution:
+        """Returns the run that follows this one's suspension. It continues the log and progress."""
+        job = workers_pb2.LeasedJob()
+        job.CopyFrom(self._job)
+        job.fence, job.attempt, job.checkpoint = fence, 1, self._checkpoint()
+        del job.steps[:], job.timeline[:]
+        timeline.fill(job)
+        execution = Execution(self._app, job)
+        execution._notes = self._notes
+        return execution
+
+    def _checkpoint(self) -> bytes:
+        return [self._job.checkpoint, *(note.checkpoint for note in self._notes if note.HasField("checkpoint"))][-1]
+
     def record(self, context: Context, change: Callable[[Notes], None], flush: bool = False) -> None:
         notes = Notes()
         change(notes)
@@ -133,7 +153,7 @@ class Execution:
                         result = execute(self._app, self._handler, self._context)
                     self.report = success_report(self._handler, self._context, result)
             finally:
-                loop.run_until_complete(stack.aclose())
+                loop.run_until_complete(_close(stack))
 
     async def arun(self) -> None:
         async with contextlib.AsyncExitStack() as stack:
@@ -155,32 +175,43 @@ class Execution:
         logging.getLogger().addHandler(capture)
         try:
             yield
-        except (Exception, Stopped) as error:
+        except (Exception, Stopped, Suspended) as error:
             self.exception, self.report = error, failure_report(self._context, error)
         finally:
             logging.getLogger().removeHandler(capture)
 
-    def attempt(self, result_type: Any, enqueued: list[RecordedJob]) -> Attempt[Any]:
+    def attempt(self, result_type: Any, enqueued: list[RecordedJob], timeline: Timeline) -> Attempt[Any]:
         codec, report, job = self._context._codec, self.report, self._job
         outcome: Any = report.WhichOneof("outcome")
         if self.exception and self._context.stop_reason:
             outcome = "cancelled" if self._context.stop_reason == "cancelled" else "handed_back"
         elif outcome == "failed":
             outcome = "dead" if report.failed.not_retryable or job.attempt >= job.max_attempts else "retrying"
-        checkpoints = [job.checkpoint, *(note.checkpoint for note in self._notes if note.HasField("checkpoint"))]
         result = None if self.exception else codec.decrypt_result(report.succeeded.result)
         return Attempt(
             number=job.attempt,
             outcome=outcome,
             exception=self.exception,
             progress=[progress_info(note.progress, codec) for note in self._notes if note.HasField("progress")],
-            steps={name: self._context._step_result(name, Any) for name in self._context._steps},
-            checkpoint=_json.decode("checkpoint", codec.decrypt_result(checkpoints[-1])),
-            children=[
-                recorded_job(spec, self._app._connection.codec(job.tenant, spec.kind))
-                for spec in report.succeeded.children
-            ],
+            steps={name: self._context._steps.result(name, Any) for name in self._context._steps.results},
+            checkpoint=_json.decode("checkpoint", codec.decrypt_result(self._checkpoint())),
+            children=[self._recorded(spec) for spec in report.succeeded.children],
             enqueued=enqueued,
             log=[codec.decrypt_text(line.text) for note in self._notes for line in note.log.lines],
+            started={name: self._recorded(spec) for name, spec in timeline.started.items()},
+            timeline=[step_info(record, codec) for record in timeline.records.values()],
             _result=None if result is None else _results.decode(result, result_type),
+            _timeline=timeline,
         )
+
+    def _recorded(self, spec: jobs_pb2.JobSpec) -> RecordedJob:
+        return recorded_job(spec, self._app._connection.codec(self._job.tenant, spec.kind))
+
+
+async def _close(resources: contextlib.AsyncExitStack) -> None:
+    """Closes the resources, and then ends the tasks that the handler has left behind."""
+    await resources.aclose()
+    tasks = asyncio.all_tasks() - {asyncio.current_task()}
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)

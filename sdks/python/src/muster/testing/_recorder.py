@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import itertools
-from collections import deque
-from collections.abc import Iterator, Mapping
+from collections import defaultdict, deque
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypedDict
 
@@ -21,6 +22,7 @@ from .._options import REPLAY_KEY, NewJob, R, build_payload
 from .._proto import batches_pb2, events_pb2, workers_pb2
 from .._proto import jobs_pb2 as pb
 from ._attempt import Attempt, Execution, RecordedJob, recorded_job
+from ._timeline import Timeline
 
 _RUNS_MAX = 100_000
 _fences = itertools.count(1)
@@ -36,17 +38,30 @@ class RecordedEvent:
         return _json.decode("payload", self.payload)
 
 
+@dataclass(frozen=True)
+class RecordedSignal:
+    job_id: str
+    name: str
+    payload: bytes
+
+    def json(self) -> Any:
+        return _json.decode("payload", self.payload)
+
+
 class Recorder:
-    """The jobs and events that the application sent within `record`, in order."""
+    """The jobs, events and signals that the application sent within `record`, in order."""
 
     def __init__(self, app: App, inline: bool) -> None:
         self._app = app
         self._inline = inline
+        self._runs = 0
         self._states: dict[str, pb.Job] = {}
         self._keys: dict[tuple[str, str], str] = {}
         self._pending: deque[pb.JobSpec] = deque()
+        self._timelines: defaultdict[str, Timeline] = defaultdict(Timeline)
         self.jobs: list[RecordedJob] = []
         self.events: list[RecordedEvent] = []
+        self.signals: list[RecordedSignal] = []
 
     def find(self, job: Job[..., Any] | str, /, **arguments: Any) -> list[RecordedJob]:
         """Returns the jobs of this kind whose arguments include the given ones."""
@@ -77,23 +92,48 @@ class Recorder:
         """Runs each pending job once, in order, including the jobs that they create. Returns their number.
 
         Delays and limits are ignored. A handler's exception is raised, and its job is not retried.
+        The exception of a child that a step has started is raised in its parent instead, as `ChildFailed`.
         """
-        for count in range(_RUNS_MAX):
-            if not self._pending:
-                return count
-            spec = self._pending.popleft()
-            state = self._states[spec.id]
-            execution = Execution(self._app, _lease(spec, state.tenant))
-            state.state, state.attempts = pb.JOB_STATE_RUNNING, 1
-            yield Branch(execution.run, execution.arun)
-            if execution.exception:
-                state.state = pb.JOB_STATE_DEAD
-                state.error.CopyFrom(execution.report.failed.error)
-                raise execution.exception
+        before = self._runs
+        while self._pending:
+            if self._runs - before >= _RUNS_MAX:
+                raise MusterError(f"jobs are still creating more jobs after {_RUNS_MAX} runs")
+            if exception := (yield from self._run_job(self._pending.popleft())).exception:
+                raise exception
+        return self._runs - before
+
+    def _run_job(self, spec: pb.JobSpec) -> Op[Execution]:
+        self._runs += 1
+        state = self._states[spec.id]
+        state.state, state.attempts = pb.JOB_STATE_RUNNING, 1
+        execution = yield from self._run_to_end(_lease(spec, state.tenant), runs_children=True)
+        if execution.exception:
+            state.state = pb.JOB_STATE_DEAD
+            state.error.CopyFrom(execution.report.failed.error)
+        else:
             state.state, state.result = pb.JOB_STATE_SUCCEEDED, execution.report.succeeded.result
             for child in execution.report.succeeded.children:
                 self._accept(child, state.tenant)
-        raise MusterError(f"jobs are still creating more jobs after {_RUNS_MAX} runs")
+        return execution
+
+    def _run_to_end(
+        self, lease: workers_pb2.LeasedJob, runs_children: bool, stop_reason: StopReason | None = None
+    ) -> Op[Execution]:
+        """Runs a handler again after each suspension. With `runs_children`, the jobs that its steps start run too."""
+        timeline = self._timelines[lease.id]
+        timeline.fill(lease)
+        execution = Execution(self._app, lease, stop_reason)
+        while True:
+            yield Branch(execution.run, execution.arun)
+            for name, spec in timeline.started.items() if runs_children else ():
+                if not self._accept(spec, lease.tenant).existed:
+                    child = yield from self._run_job(self._pending.pop())
+                    error = child.report.failed.error if child.exception else None
+                    timeline.finish_child(name, child.report.succeeded.result, error)
+            if not execution.report.HasField("suspended"):
+                return execution
+            timeline.resume(execution.report.suspended)
+            execution = execution.resumed(timeline, next(_fences))
 
     run_all, arun_all = _ops.blocking(_run_all), _ops.awaitable(_run_all)
 
@@ -127,7 +167,13 @@ class Recorder:
             case batches_pb2.ExtendBatchRequest():
                 response = batches_pb2.ExtendBatchResponse(jobs=[self._accept(spec, tenant) for spec in request.jobs])
             case workers_pb2.KeepStepRequest():
+                error = request.error if request.HasField("error") else None
+                self._timelines[request.job_id].keep(request.step.name, request.step.result, error)
                 return workers_pb2.KeepStepResponse()
+            case workers_pb2.OpenStepsRequest():
+                return workers_pb2.OpenStepsResponse(steps=map(self._timelines[request.job_id].open, request.steps))
+            case pb.SignalJobRequest():
+                return self._signal(request, tenant)
             case events_pb2.PublishEventRequest():
                 codec = self._app._connection.codec(tenant, "").for_event(request.name)
                 self.events.append(RecordedEvent(request.name, request.key, codec.read_payload(request.payload)[0]))
@@ -145,6 +191,13 @@ class Recorder:
             finally:
                 self._inline = True
         return response
+
+    def _signal(self, request: pb.SignalJobRequest, tenant: str | None) -> pb.SignalJobResponse:
+        codec = self._app._connection.codec(tenant, "").for_signal(request.name)
+        self.signals.append(RecordedSignal(request.id, request.name, codec.read_payload(request.payload)[0]))
+        self._timelines[request.id].signal(request.name, request.payload)
+        number = sum((signal.job_id, signal.name) == (request.id, request.name) for signal in self.signals)
+        return pb.SignalJobResponse(job_id=request.id, signal_number=number)
 
     def _read(self, request: Any) -> pb.Job:
         job = self._states.get(request.id)
@@ -178,6 +231,12 @@ class Situation(TypedDict, total=False):
     parents: Mapping[str, Any]
     #: The payload of the event that the job waits for.
     event: Any
+    #: The payloads of the signals that the handler receives, in order, by signal name.
+    signals: Mapping[str, Sequence[Any]]
+    #: The payloads of the events that the handler waits for, by step name.
+    events: Mapping[str, Any]
+    #: The results of the children that the handler starts, by step name. An exception makes that child fail.
+    children: Mapping[str, Any]
     #: The id of the job that this one replays.
     replay_of: str
     stop_reason: StopReason
@@ -207,6 +266,8 @@ def _run(app: App, job: NewJob[R], *, check: bool = True, **situation: Unpack[Si
     """Runs one attempt of a job with its middleware and resources, and returns what the handler did.
 
     Raises the handler's exception unless `check` is false. Jobs that the handler enqueues are recorded, not run.
+    A handler that suspends is replayed until it ends: timers complete at once, and a wait with a timeout times out
+    unless `signals` or `events` has a value for it.
     """
     for name in situation.keys() - Situation.__annotations__.keys():
         raise InvalidArgument(name, f"unknown argument; the arguments are {', '.join(Situation.__annotations__)}")
@@ -220,8 +281,11 @@ def _run(app: App, job: NewJob[R], *, check: bool = True, **situation: Unpack[Si
     spec = app._connection.prepare(job)
     lease = _lease(spec, spec.tenant or app._connection.config.tenant or "default")
     lease.attempt = situation.get("attempt", 1)
+    timeline = copy.deepcopy(previous._timeline) if previous else Timeline()
+    timeline.forget_results()
     for name, result in situation.get("steps", {}).items():
-        lease.steps.add(name=name, result=_json.encode("steps", result))
+        timeline.keep(name, _json.encode("steps", result))
+    timeline.supply(situation.get("signals", {}), situation.get("events", {}), situation.get("children", {}))
     for name, result in situation.get("parents", {}).items():
         lease.parents.add(name=name, state=pb.JOB_STATE_SUCCEEDED, result=_json.encode("parents", result))
     if situation.get("checkpoint") is not None:
@@ -230,12 +294,12 @@ def _run(app: App, job: NewJob[R], *, check: bool = True, **situation: Unpack[Si
         lease.event.CopyFrom(pb.ReceivedEvent(name=spec.wait_for.name, payload=build_payload(situation["event"])))
     if "replay_of" in situation:
         lease.metadata[REPLAY_KEY] = situation["replay_of"]
-    execution = Execution(app, lease, situation.get("stop_reason"))
     with record(app) as recorder:
-        yield Branch(execution.run, execution.arun)
+        recorder._timelines[lease.id] = timeline
+        execution = yield from recorder._run_to_end(lease, False, situation.get("stop_reason"))
     if check and execution.exception:
         raise execution.exception
-    return execution.attempt(job._result_type, recorder.jobs)
+    return execution.attempt(job._result_type, recorder.jobs, timeline)
 
 
 run, arun = _ops.blocking(_run), _ops.awaitable(_run)

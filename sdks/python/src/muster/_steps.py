@@ -1,0 +1,265 @@
+"""The steps of one attempt: their records, and the calls that add to them."""
+
+from __future__ import annotations
+
+import contextlib
+import contextvars
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from . import _json, _roundtrip, _tracing
+from . import _values as check
+from ._errors import NEEDS_DURABLE_FUNCTIONS, ClusterError, InvalidArgument, NotDone, lacks_feature
+from ._info import error_info, job_state, step_type
+from ._ops import Op
+from ._outcomes import (
+    ChildFailed,
+    Retry,
+    Snooze,
+    StepFailed,
+    StepMismatch,
+    StepNotKept,
+    StepUnreadable,
+    Throttled,
+    exception_error,
+    job_error,
+)
+from ._proto import jobs_pb2 as pb
+from ._proto import workers_pb2
+from ._suspension import StepKey, Suspension
+
+if TYPE_CHECKING:
+    from ._context import Context
+
+# Release 0.3 ignores the error of a step and would store a success. It rejects this result, which 0.4 ignores.
+_REJECTED_RESULT_BYTES = (64 << 10) + 1
+# Retrying these would hold a slot that the jobs which fill the quota may need.
+_FULL = ("QUOTA_EXCEEDED", "MEMORY_FULL")
+_TEMPORARY_CODES = ("RESOURCE_EXHAUSTED", "UNAVAILABLE", "DEADLINE_EXCEEDED")
+
+#: The attempt whose step function is running in this thread or task.
+_IN_FUNCTION: contextvars.ContextVar[Steps | None] = contextvars.ContextVar("muster_step", default=None)
+
+
+class Steps:
+    """Created by an attempt's first step call, so that jobs without steps do not pay for it."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        job = context._job
+        self.suspension = Suspension(context)
+        #: The stored results of function steps.
+        self.results = {step.name: step.result for step in job.steps}
+        #: Waits, signals and failed functions.
+        self.records = {(record.name, record.signal_number): record for record in job.timeline}
+        #: Whether the handler is repeating code that it ran before its last suspension.
+        self.is_replaying = any(record.awaited for record in job.timeline)
+        self._position = max((record.position for record in job.timeline), default=0)
+        self._used: dict[str, object] = {}
+        self._last_signals: dict[str, int] = {}
+        #: Signals that the next wait for their name takes again, because their wait lost a race or was not opened.
+        self.unread_signals: set[StepKey] = set()
+        self._read: set[StepKey] = set()
+        # Completed steps whose spans an earlier attempt has emitted.
+        self._traced = {key for key, record in self.records.items() if record.position and not record.awaited}
+        # Failures that the handler has not compensated, each with the failed steps of the call that raised it.
+        self._uncompensated: dict[BaseException, list[pb.StepRecord]] = {}
+
+    @contextlib.contextmanager
+    def using(self, key: StepKey, type: pb.StepType) -> Iterator[bool]:
+        """Covers a call that names a step, and yields whether the step is new."""
+        name, number = key
+        self.suspension.note_call()
+        # `setdefault` is atomic, so two threads cannot both use the name.
+        use = object()
+        if not number and self._used.setdefault(name, use) is not use:
+            raise StepNotKept(f"this attempt has already used the step name {name!r}; give each step its own name")
+        try:
+            record = self.records.get(key)
+            stored = record.type if record else pb.STEP_TYPE_FUNCTION if not number and name in self.results else None
+            if stored not in (None, type):
+                types = f"the type {step_type(stored or 0)}, but the handler now uses the type {step_type(type)}"
+                raise StepMismatch(f"step {name!r} was stored with {types}; give the new step another name")
+            if self._uncompensated:
+                self._note_compensation(record)
+            self.is_replaying &= stored is not None
+            yield stored is None
+        except BaseException:
+            # The handler may catch the error and try the step again.
+            if not number:
+                del self._used[name]
+            raise
+
+    def _note_compensation(self, record: pb.StepRecord | None) -> None:
+        """A wait that was opened before a failure is no reaction to it, even if another task replays it afterwards."""
+        opened = record.opened_at.ToNanoseconds() if record else 0
+        for failure, failed in list(self._uncompensated.items()):
+            if not 0 < opened < failed[0].completed_at.ToNanoseconds():
+                self._uncompensated.pop(failure, None)
+
+    def failed_steps(self, exception: BaseException) -> list[str]:
+        """Returns the steps that a redrive runs again if this exception ends the job."""
+        return [record.name for record in self._uncompensated.get(exception, ())]
+
+    @contextlib.contextmanager
+    def running_function(self) -> Iterator[None]:
+        """Covers a step's function and the call that stores its outcome."""
+        with self.suspension.in_flight():
+            token = _IN_FUNCTION.set(self)
+            try:
+                yield
+            finally:
+                _IN_FUNCTION.reset(token)
+
+    def is_recordable(self, error: Exception) -> bool:
+        return not self._context.stop_reason and not isinstance(error, Retry | Snooze | Throttled)
+
+    def keep_result(self, name: str, result: object, type: Any) -> Op[None]:
+        context = self._context
+        result = _roundtrip.keep_unset(result, type) if type is not Any else result
+        try:
+            data = context._codec.encrypt_result(context.id, _roundtrip.encode(f"step {name!r}", result, type))
+        except InvalidArgument as error:
+            raise StepUnreadable(str(error)) from None
+        yield from self._keep(name, data, None)
+        self.results[name] = data
+
+    def keep_error(self, name: str, exception: Exception) -> Op[None]:
+        error = exception_error(exception, self._context._codec)
+        yield from self._keep(name, bytes(_REJECTED_RESULT_BYTES), error)
+        self.records[name, 0] = pb.StepRecord(
+            name=name, type=pb.STEP_TYPE_FUNCTION, state=pb.STEP_STATE_FAILED, error=error
+        )
+
+    def _keep(self, name: str, result: bytes, failure: pb.JobError | None) -> Op[None]:
+        context = self._context
+        request = workers_pb2.KeepStepRequest(
+            job_id=context.id, fence=context.fence, step={"name": name, "result": result}, error=failure
+        )
+        try:
+            yield from context._connection.call(request, workers_pb2.KeepStepResponse, context.tenant)
+        except NotDone as error:
+            if failure and (lacks_feature(error) or str(len(result)) in error.message):
+                raise NotDone(NEEDS_DURABLE_FUNCTIONS, error.code, error.reason) from None
+            if error.reason == "STEP_MISMATCH":
+                raise StepMismatch(error.message) from None
+            # A rejected feature level is temporary: an operator can raise it before the next attempt.
+            if error.code == "INVALID_ARGUMENT" and not lacks_feature(error):
+                raise StepNotKept(f"step {name!r} cannot be stored: {error}") from None
+            raise
+
+    def result(self, name: str, type: Any) -> Any:
+        try:
+            return _json.decode(f"step {name!r}", self._context._codec.decrypt_result(self.results[name]), type)
+        except ValueError as error:
+            raise StepUnreadable(str(error)) from None
+
+    def open(self, key: StepKey, type: pb.StepType, build: Callable[[], workers_pb2.NewStep]) -> Op[None]:
+        """Opens a wait unless the job has it already."""
+        self._check_can_wait(key[0])
+        with self.using(key, type) as is_new:
+            if is_new:
+                self._context.raise_if_stopped()
+                try:
+                    with self.suspension.in_flight():
+                        yield from self._open(build())
+                except ClusterError as error:
+                    # Raising `Snooze` would let `except Exception` take a path that later replays do not take.
+                    yield from self.suspension.wait(lambda: [key], 0, self._snooze_or_raise(key[0], error))
+
+    def take_signal_number(self, name: str) -> int:
+        with self.suspension.lock:
+            if key := min((key for key in self.unread_signals.copy() if key[0] == name), default=None):
+                self.unread_signals.discard(key)
+                return key[1]
+            self._last_signals[name] = self._last_signals.get(name, 0) + 1
+            return self._last_signals[name]
+
+    def _check_can_wait(self, name: str) -> None:
+        if self._context._is_grouped:
+            raise StepNotKept(f"step {name!r} is a wait, but a group handler cannot suspend its jobs")
+        if _IN_FUNCTION.get() is self:
+            raise StepNotKept(f"step {name!r} is a wait, but a step's function cannot wait; move it into the handler")
+
+    def _open(self, step: workers_pb2.NewStep) -> Op[None]:
+        context = self._context
+        connection = context._connection
+        request = workers_pb2.OpenStepsRequest(
+            job_id=context.id, fence=context.fence, steps=[step], after_position=self._position
+        )
+        deadline = time.monotonic() + connection.config.timeout
+        with _tracing.send((request.steps[0].child.job,) if step.HasField("child") else ()):
+            response, _ = yield from connection.call_until(
+                deadline, request, workers_pb2.OpenStepsResponse, context.tenant, final=_FULL
+            )
+        self._merge(response.steps)
+
+    def _snooze_or_raise(self, name: str, error: ClusterError) -> workers_pb2.Snoozed:
+        if lacks_feature(error):
+            raise NotDone(NEEDS_DURABLE_FUNCTIONS, error.code, error.reason) from None
+        if error.reason == "STEP_MISMATCH":
+            raise StepMismatch(error.message) from None
+        problem = f"step {name!r} cannot be opened: {error}"
+        never_fits = error.reason == "QUOTA_EXCEEDED" and error.retry_after is None
+        if error.code == "INVALID_ARGUMENT" or error.reason == "DEADLOCK" or never_fits:
+            raise StepNotKept(problem) from None
+        if error.code in _TEMPORARY_CODES or error.reason == "TENANT_SUSPENDED":
+            cause = job_error(error.reason, self._context._codec.encrypt_text(problem))
+            return workers_pb2.Snoozed(delay=check.optional_duration("retry_after", error.retry_after), error=cause)
+        raise error
+
+    def _merge(self, records: Sequence[pb.StepRecord]) -> None:
+        # The lock keeps a race in another thread from seeing a later completion without an earlier one.
+        with self.suspension.lock:
+            for record in records:
+                key = (record.name, record.signal_number)
+                known = self.records.get(key)
+                if known is None or known.state == pb.STEP_STATE_PENDING:
+                    self.records[key] = record
+                    if known and record.position:
+                        self.suspension.wake()
+                self._position = max(self._position, record.position)
+
+    def wait(self, keys: Sequence[StepKey], count: int) -> Op[None]:
+        """Returns when `count` of these distinct steps have completed, or raises `Suspended`."""
+
+        def pending() -> list[StepKey]:
+            return [key for key in keys if self.records[key].state == pb.STEP_STATE_PENDING]
+
+        self.suspension.note_call()
+        if len(pending()) > len(keys) - count:
+            self._check_can_wait(pending()[0][0])
+            self.is_replaying = False
+            yield from self.suspension.wait(pending, len(keys) - count)
+
+    def decide_race(self, keys: Sequence[StepKey]) -> StepKey:
+        """Returns the step that completed first in the log, on which every replay agrees."""
+        with self.suspension.lock:
+            first = min((self.records[key].position, key) for key in keys if self.records[key].position)[1]
+            self.unread_signals.update(key for key in keys if key[1] and key != first and key not in self._read)
+        return first
+
+    def read(self, keys: Sequence[StepKey]) -> None:
+        """Records that the handler receives the outcomes of these completed waits, and raises the first failure."""
+        records = [self.records[key] for key in keys]
+        for key, record in zip(keys, records, strict=True):
+            self.is_replaying &= not record.awaited
+            if key not in self._read and key not in self._traced:
+                _tracing.wait(record)
+            self._read.add(key)
+            self.unread_signals.discard(key)
+        if failed := [record for record in records if record.state == pb.STEP_STATE_FAILED]:
+            self.raise_failure(failed)
+
+    def raise_failure(self, failed: list[pb.StepRecord]) -> NoReturn:
+        context, record = self._context, failed[0]
+        error = error_info(record, context._connection.codec(context.tenant, record.child_kind or context.kind))
+        error_type, message = (error.type, error.message) if error else ("", "")
+        failure = (
+            ChildFailed(record.name, error_type, message, record.child_id, job_state(record.child_state))
+            if record.child_id and record.child_state != pb.JOB_STATE_SUCCEEDED
+            else StepFailed(record.name, error_type, message)
+        )
+        self._uncompensated[failure] = failed
+        raise failure

@@ -1,0 +1,172 @@
+"""Decides when an attempt suspends.
+
+A handler can have several branches, which are tasks or threads. The attempt suspends when at least one branch is
+waiting, no step is in flight, and the other branches have stopped making step calls.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, InvalidStateError
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from ._ops import Branch, Op
+from ._outcomes import StepNotKept, Suspended
+from ._proto import workers_pb2 as pb
+
+if TYPE_CHECKING:
+    from ._context import Context
+
+#: The name of a step, and its signal number or 0.
+StepKey: TypeAlias = tuple[str, int]
+
+# How long other branches have to make their next step call. A nested `asyncio.gather` needs about two iterations.
+_SETTLE_ITERATIONS = 16
+_SETTLE_THREAD_SECONDS = 0.05
+
+
+@dataclass(eq=False)
+class _Waiter:
+    #: Returns the steps that are still pending.
+    pending: Callable[[], list[StepKey]]
+    #: The number of steps that may remain pending when the branch continues.
+    optional: int
+    #: Set if the branch waits because the cluster cannot open its step yet.
+    snoozed: pb.Snoozed | None
+    wakeup: Future[None] = field(default_factory=Future)
+
+    @property
+    def needed(self) -> int:
+        return len(self.pending()) - self.optional
+
+    def block(self) -> None:
+        if _current_task():
+            problem = "a blocking wait cannot run on the event loop while another step is in flight"
+            raise StepNotKept(f"{problem}; use the async variant, such as `await job.areceive(...)`")
+        self.wakeup.result()
+
+    async def ablock(self) -> None:
+        await asyncio.wrap_future(self.wakeup)
+
+
+@dataclass
+class _SuspensionFilter:
+    """Keeps asyncio from logging an error for each suspended task that the handler did not get to await."""
+
+    previous: Callable[[asyncio.AbstractEventLoop, dict[str, Any]], object] | None
+
+    @classmethod
+    def install(cls, loop: asyncio.AbstractEventLoop) -> None:
+        if not isinstance(handler := loop.get_exception_handler(), cls):
+            loop.set_exception_handler(cls(handler))
+
+    def __call__(self, loop: asyncio.AbstractEventLoop, problem: dict[str, Any]) -> None:
+        if isinstance(problem.get("exception"), Suspended):
+            return
+        if self.previous:
+            self.previous(loop, problem)
+        else:
+            loop.default_exception_handler(problem)
+
+
+class Suspension:
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        # Reentrant, because the garbage collector can close an abandoned operation while the lock is held.
+        self.lock = threading.RLock()
+        self._in_flight = 0
+        self._activity = 0
+        self._waiters: list[_Waiter] = []
+        self._has_threads = False
+        #: The attempt's report, once it has been decided. Nothing that the handler does can change it.
+        self.report: pb.AttemptReport | None = None
+
+    def raise_if_decided(self) -> None:
+        if self.report is not None:
+            if task := _current_task():
+                _SuspensionFilter.install(task.get_loop())
+            raise Suspended(f"job {self._context.id} continues later")
+
+    def note_call(self) -> None:
+        """Records that a branch is making progress, or raises `Suspended` if it is too late for that."""
+        with self.lock:
+            self.raise_if_decided()
+            self._activity += 1
+            self._has_threads |= threading.get_ident() != self._context._thread
+
+    @contextlib.contextmanager
+    def in_flight(self) -> Iterator[None]:
+        """Postpones the suspension while a step's function or a call runs."""
+        with self.lock:
+            self.raise_if_decided()
+            self._in_flight += 1
+        try:
+            yield
+        finally:
+            with self.lock:
+                self._in_flight -= 1
+                self._activity += 1
+                if not self._in_flight:
+                    self.wake()
+
+    def wake(self) -> None:
+        """Makes each waiting branch check its steps again."""
+        with self.lock:
+            for waiter in self._waiters:
+                with contextlib.suppress(InvalidStateError):
+                    waiter.wakeup.set_result(None)
+
+    def wait(self, pending: Callable[[], list[StepKey]], optional: int, snoozed: pb.Snoozed | None = None) -> Op[None]:
+        """Returns if a call of another branch reveals that enough steps have completed, and else raises `Suspended`."""
+        waiter, settled_at = _Waiter(pending, optional, snoozed), None
+        with self.lock:
+            self._waiters.append(waiter)
+        try:
+            while True:
+                with self.lock:
+                    if settled_at == self._activity and not self._in_flight:
+                        self._suspend_if_all_wait()
+                    self.raise_if_decided()
+                    if waiter.needed <= 0:
+                        self._activity += 1
+                        return
+                    settled_at, waiter.wakeup = None if self._in_flight else self._activity, Future()
+                self._context.raise_if_stopped()
+                if settled_at is None:
+                    yield Branch(waiter.block, waiter.ablock)
+                else:
+                    yield Branch(lambda: None, self._let_tasks_run)
+                    if self._has_threads and self.report is None:
+                        yield _SETTLE_THREAD_SECONDS
+        finally:
+            with self.lock:
+                self._waiters.remove(waiter)
+
+    async def _let_tasks_run(self) -> None:
+        for _ in range(_SETTLE_ITERATIONS):
+            if self.report is None:
+                await asyncio.sleep(0)
+
+    def _suspend_if_all_wait(self) -> None:
+        if self.report is not None or (count := min(waiter.needed for waiter in self._waiters)) <= 0:
+            return
+        report = pb.AttemptReport(job_id=self._context.id, fence=self._context.fence)
+        if snoozed := next((waiter.snoozed for waiter in self._waiters if waiter.snoozed), None):
+            report.snoozed.CopyFrom(snoozed)
+        else:
+            report.suspended.count = count
+            for name, number in dict.fromkeys(key for waiter in self._waiters for key in waiter.pending()):
+                report.suspended.steps.add(name=name, signal_number=number)
+        self.report = report
+        self.wake()
+
+
+def _current_task() -> asyncio.Task[object] | None:
+    try:
+        return asyncio.current_task()
+    except RuntimeError:
+        return None

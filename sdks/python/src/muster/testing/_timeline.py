@@ -1,0 +1,146 @@
+"""Stores the steps of one job in place of a cluster, and completes its waits with the values that a test supplies."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from .. import _results
+from .. import _values as check
+from .._codec import Codec
+from .._errors import NotDone
+from .._info import step_type
+from .._options import build_payload
+from .._outcomes import exception_error
+from .._proto import jobs_pb2 as pb
+from .._proto import workers_pb2
+from .._suspension import StepKey
+
+_STEPS_MAX = 1_000
+_ARGUMENTS = {pb.STEP_TYPE_SIGNAL: "signals", pb.STEP_TYPE_EVENT: "events", pb.STEP_TYPE_CHILD: "children"}
+
+
+class Timeline:
+    """Its clock stands still while the handler runs, and jumps to the next timer while the job is suspended."""
+
+    def __init__(self) -> None:
+        self.records: dict[StepKey, pb.StepRecord] = {}
+        #: The child jobs that steps have started, by step name.
+        self.started: dict[str, pb.JobSpec] = {}
+        self._now = time.time_ns()
+        self._position = 0
+        self._signals: dict[str, list[pb.Payload]] = {}
+        # The outcomes of events and children, by type and step name.
+        self._outcomes: dict[tuple[int, str], pb.StepRecord] = {}
+
+    def supply(
+        self, signals: Mapping[str, Sequence[Any]], events: Mapping[str, Any], children: Mapping[str, Any]
+    ) -> None:
+        for name, payloads in signals.items():
+            if not isinstance(payloads, list | tuple):
+                raise check.invalid(f"signals.{name}", payloads, "a list with the payload of each signal")
+            for payload in payloads:
+                self.signal(name, build_payload(payload))
+        for name, payload in events.items():
+            outcome = pb.StepRecord(state=pb.STEP_STATE_SUCCEEDED, payload=build_payload(payload), message_id=name)
+            self._outcomes[pb.STEP_TYPE_EVENT, name] = outcome
+        for name, result in children.items():
+            if isinstance(result, BaseException):
+                self.finish_child(name, error=exception_error(result, Codec(None, "", "")))
+            else:
+                self.finish_child(name, _results.encode(name, result, Any))
+
+    def signal(self, name: str, payload: pb.Payload) -> None:
+        self._signals.setdefault(name, []).append(payload)
+
+    def finish_child(self, name: str, result: bytes = b"", error: pb.JobError | None = None) -> None:
+        self._outcomes[pb.STEP_TYPE_CHILD, name] = (
+            pb.StepRecord(state=pb.STEP_STATE_FAILED, child_state=pb.JOB_STATE_DEAD, error=error)
+            if error
+            else pb.StepRecord(state=pb.STEP_STATE_SUCCEEDED, child_state=pb.JOB_STATE_SUCCEEDED, result=result)
+        )
+
+    def keep(self, name: str, result: bytes, error: pb.JobError | None = None) -> None:
+        record = self._add(pb.StepRecord(name=name, type=pb.STEP_TYPE_FUNCTION))
+        failed = pb.StepRecord(state=pb.STEP_STATE_FAILED, error=error)
+        self._complete(record, failed if error else pb.StepRecord(state=pb.STEP_STATE_SUCCEEDED, result=result))
+
+    def open(self, step: workers_pb2.NewStep) -> pb.StepRecord:
+        record = pb.StepRecord(name=step.name, state=pb.STEP_STATE_PENDING)
+        record.opened_at.FromNanoseconds(self._now)
+        timeout = step.event.timeout.ToNanoseconds() or step.signal.timeout.ToNanoseconds()
+        if timeout:
+            record.until.FromNanoseconds(self._now + timeout)
+        if step.HasField("timer"):
+            record.type = pb.STEP_TYPE_TIMER
+            record.until.FromNanoseconds(step.timer.at.ToNanoseconds() or self._now + step.timer.delay.ToNanoseconds())
+        elif step.HasField("event"):
+            record.type, record.event, record.event_key = pb.STEP_TYPE_EVENT, step.event.name, step.event.key
+        elif step.HasField("signal"):
+            record.type, record.signal_number = pb.STEP_TYPE_SIGNAL, step.signal.number
+        else:
+            child = self.started[step.name] = step.child.job
+            record.type, record.child_kind, record.detached = pb.STEP_TYPE_CHILD, child.kind, step.child.detach
+            child.id = record.child_id = check.new_id()
+        return self._add(record)
+
+    def _add(self, record: pb.StepRecord) -> pb.StepRecord:
+        if len(self.records) >= _STEPS_MAX:
+            raise NotDone(f"a job can have at most {_STEPS_MAX} steps", "INVALID_ARGUMENT", "OUT_OF_RANGE", "steps")
+        self.records[record.name, record.signal_number] = record
+        return record
+
+    def _complete(self, record: pb.StepRecord, outcome: pb.StepRecord) -> None:
+        record.MergeFrom(outcome)
+        record.position = self._position = self._position + 1
+        record.completed_at.FromNanoseconds(self._now)
+
+    def pending(self) -> list[pb.StepRecord]:
+        return [record for record in self.records.values() if record.state == pb.STEP_STATE_PENDING]
+
+    def resume(self, suspended: workers_pb2.Suspended) -> None:
+        """Completes the waits for which the test has supplied an outcome, and then timers until the job can resume."""
+        keys = {(step.name, step.signal_number) for step in suspended.steps}
+        for key, record in self.records.items():
+            record.awaited = key in keys
+        for record in self.pending():
+            if record.signal_number and self._signals.get(record.name):
+                payload, signal_id = self._signals[record.name].pop(0), check.new_id()
+                self._complete(
+                    record, pb.StepRecord(state="STEP_STATE_SUCCEEDED", payload=payload, message_id=signal_id)
+                )
+            elif outcome := self._outcomes.get((record.type, record.name)):
+                self._complete(record, outcome)
+        while len(awaited := [record for record in self.pending() if record.awaited]) > len(keys) - suspended.count:
+            if not any(record.HasField("until") for record in awaited):
+                raise AssertionError(_describe_endless_wait(awaited[0]))
+            timed = (record for record in self.pending() if record.HasField("until"))
+            first = min(timed, key=lambda record: record.until.ToNanoseconds())
+            self._now = max(self._now, first.until.ToNanoseconds())
+            state = pb.STEP_STATE_SUCCEEDED if first.type == pb.STEP_TYPE_TIMER else pb.STEP_STATE_TIMED_OUT
+            self._complete(first, pb.StepRecord(state=state))
+
+    def fill(self, lease: workers_pb2.LeasedJob) -> None:
+        """Adds the steps to a new lease."""
+        for record in self.records.values():
+            if record.type == pb.STEP_TYPE_FUNCTION and record.state == pb.STEP_STATE_SUCCEEDED:
+                lease.steps.add(name=record.name, result=record.result)
+            else:
+                lease.timeline.append(record)
+
+    def forget_results(self) -> None:
+        self.records = {
+            key: record
+            for key, record in self.records.items()
+            if (record.type, record.state) != (pb.STEP_TYPE_FUNCTION, pb.STEP_STATE_SUCCEEDED)
+        }
+
+
+def _describe_endless_wait(record: pb.StepRecord) -> str:
+    value = "[payload, ...]" if record.signal_number else "result" if record.child_id else "payload"
+    number = f" (number {record.signal_number})" if record.signal_number else ""
+    return (
+        f"the handler would wait forever for the {step_type(record.type)} step {record.name!r}{number}; "
+        f"pass {_ARGUMENTS[record.type]}={{{record.name!r}: {value}}} to muster.testing.run"
+    )

@@ -1,0 +1,321 @@
+"""Durable functions without a server. sdks/conformance tests the rules that are common to all SDKs."""
+
+import asyncio
+import contextlib
+import gc
+import logging
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from datetime import datetime, timezone
+
+import pytest
+from harness import TIMEOUT
+
+import muster
+from muster import testing
+from muster._proto import jobs_pb2, workers_pb2
+from muster.testing._attempt import Execution
+
+
+@dataclass
+class Box:
+    weight: int
+
+
+@pytest.fixture
+def app():
+    return muster.App()
+
+
+@pytest.fixture
+def pack(app):
+    @app.job("pack")
+    def pack(weight: int) -> Box:
+        if weight < 0:
+            raise ValueError("negative weight")
+        return Box(weight)
+
+    return pack
+
+
+def define(app, handler):
+    app.raw_handler("parent")(handler)
+    return muster.NewJob("parent")
+
+
+def run(app, handler, **situation):
+    return testing.run(app, define(app, handler), **situation)
+
+
+def run_once(app, handler, *timeline, error=None):
+    """Runs a single attempt, in which the cluster rejects `OpenSteps` with `error`. Returns its report."""
+
+    def respond(request, tenant):
+        yield 0.001
+        if isinstance(request, workers_pb2.KeepStepRequest) and not request.HasField("error"):
+            return workers_pb2.KeepStepResponse()
+        raise error
+
+    define(app, handler)
+    app._connection.intercept = respond
+    execution = Execution(app, workers_pb2.LeasedJob(id="job", kind="parent", timeline=timeline))
+    execution.run()
+    return execution.report
+
+
+def record(name, type="timer", state="pending", **fields):
+    return jobs_pb2.StepRecord(
+        name=name, type=f"STEP_TYPE_{type.upper()}", state=f"STEP_STATE_{state.upper()}", **fields
+    )
+
+
+def awaited(report):
+    return sorted(step.name for step in report.suspended.steps), report.suspended.count
+
+
+@pytest.mark.parametrize("asynchronous", [False, True])
+def test_every_kind_of_wait(app, pack, asynchronous):
+    asked, later = [], datetime(2040, 1, 1, tzinfo=timezone.utc)
+
+    def blocking(job):
+        job.log("first")
+        job.step("ask", lambda: asked.append(1))
+        approval = job.receive("approval", timeout="3d")
+        shipped = job.expect("shipped", event="order.shipped", key="7")
+        boxes = job.gather([job.start(f"pack-{n}", pack.prepare(n)) for n in range(2)])
+        job.log("second")
+        job.sleep_for("rest", "14d")
+        job.sleep_until("later", later)
+        missed = job.wait_for("paid", event="order.paid", timeout="1d")
+        last = job.call("last", pack.prepare(9))
+        return [approval.json(Box).weight, shipped.result().json(), [box.weight for box in boxes], missed, last.weight]
+
+    async def awaiting(job):
+        job.log("first")
+        await job.astep("ask", lambda: asyncio.to_thread(asked.append, 1))
+        approval = await job.areceive("approval", timeout="3d")
+        shipped = await job.aexpect("shipped", event="order.shipped", key="7")
+        boxes = await job.agather([await job.astart(f"pack-{n}", pack.prepare(n)) for n in range(2)])
+        job.log("second")
+        await job.asleep_for("rest", "14d")
+        await job.asleep_until("later", later)
+        missed = await job.await_for("paid", event="order.paid", timeout="1d")
+        last = await job.acall("last", pack.prepare(9))
+        event = await shipped.aresult()
+        return [approval.json(Box).weight, event.json(), [box.weight for box in boxes], missed, last.weight]
+
+    attempt = run(
+        app,
+        awaiting if asynchronous else blocking,
+        signals={"approval": [Box(5)]},
+        events={"shipped": None},
+        children={"pack-0": Box(1), "pack-1": Box(2), "last": Box(3)},
+    )
+    assert (attempt.result, asked, attempt.log) == ([5, None, [1, 2], None, 3], [1], ["first", "second"])
+    assert attempt.started["pack-1"].arguments == {"weight": 1}
+    steps = {step.name: step for step in attempt.timeline}
+    assert (steps["later"].completed_at, steps["paid"].state, steps["shipped"].event_key) == (later, "timed_out", "7")
+
+
+def test_wait_without_a_value_or_timeout_fails_the_test(app):
+    with pytest.raises(AssertionError, match=r"signal step 'approval' \(number 2\); pass signals="):
+        run(app, lambda job: [job.receive("approval"), job.receive("approval")], signals={"approval": [1]}, check=False)
+
+
+def test_signal_that_lost_a_race_is_received_next(app):
+    def handler(job):
+        first = job.race([job.listen("vote"), job.timer("now", 0)])
+        second = job.race([job.listen("vote"), job.timer("long", "2d"), job.timer("short", "1d")])
+        return [first.name, second.name]
+
+    define(app, handler)
+    assert testing.run(app, muster.NewJob("parent"), signals={"vote": [1]}).result == ["vote", "short"]
+    timeline = testing.run(app, muster.NewJob("parent")).timeline
+    assert [step.signal_number for step in timeline if step.type == "signal"] == [1]
+
+
+def test_later_attempt_keeps_waits_and_recorded_errors(app):
+    calls = []
+
+    def handler(job):
+        with pytest.raises(muster.StepFailed) as failure:
+            job.step("divide", lambda: calls.append(1) or 1 / 0, record_errors=True)
+        assert (failure.value.name, failure.value.type) == ("divide", "ZeroDivisionError")
+        word = job.receive("word").json()
+        if job.attempt == 1:
+            job.step("busy", busy, record_errors=True)
+        return word
+
+    def busy():
+        raise muster.Retry("busy")
+
+    first = run(app, handler, signals={"word": ["a"]}, check=False)
+    assert first.outcome == "retrying"
+    assert (testing.run(app, muster.NewJob("parent"), previous=first).result, calls) == ("a", [1])
+
+
+def test_recorded_jobs_run_their_children_and_receive_signals(app, pack):
+    @app.job("parent")
+    def parent() -> list:
+        job = muster.current()
+        with pytest.raises(muster.ChildFailed, match="is dead: ValueError: negative weight"):
+            job.call("bad", pack.prepare(-1))
+        return [job.call("good", pack.prepare(job.receive("weight").json())).weight]
+
+    with testing.record(app) as sent:
+        handle = parent.enqueue()
+        handle.signal("weight", 4)
+        assert (sent.run_all(), handle.result(1)) == (3, [4])
+    assert [(signal.job_id, signal.name, signal.json()) for signal in sent.signals] == [(handle.id, "weight", 4)]
+
+
+@pytest.mark.parametrize(
+    ("handler", "message"),
+    [
+        (lambda job: job.sleep_for("a", "3651d"), "step 'a' is invalid: delay: expected a duration"),
+        (lambda job: job.timer("a"), "exactly one of delay and at"),
+        (lambda job: job.receive(""), "name: expected a string of 1 to 128 bytes"),
+        (lambda job: job.start("a", muster.NewJob("child", key="k")), "cannot have the option key"),
+        (lambda job: [job.timer("a", 1), job.step("a", int)], "already used the step name 'a'"),
+        (lambda job: job.step("a", lambda: job.sleep_for("b", 1)), "a step's function cannot wait"),
+        (lambda job: job.gather(["a"]), "gather: expected a handle"),
+        (lambda job: job.race([]), "at least one handle"),
+        (lambda job: [job.timer(str(n), 1) for n in range(1_001)], "at most 1000 steps"),
+    ],
+)
+def test_misuse_fails_the_job_permanently(app, handler, message):
+    attempt = run(app, handler, check=False)
+    assert (attempt.outcome, type(attempt.exception).__name__) == ("dead", "StepNotKept")
+    assert message in str(attempt.exception)
+
+
+def test_group_handler_cannot_wait(app, pack):
+    pack.group(size=1, wait=0)(lambda jobs: jobs[0].context.sleep_for("a", 1))
+    with pytest.raises(muster.Permanent, match="a group handler cannot suspend"):
+        testing.run(app, pack.prepare(1))
+
+
+def test_child_result_of_another_type_fails_the_job(app, pack):
+    with pytest.raises(muster.Permanent, match="step 'a': result: expected Box"):
+        run(app, lambda job: job.call("a", pack.prepare(1)), children={"a": "text"})
+
+
+@pytest.mark.parametrize("replacement", [None, RuntimeError("other")])
+def test_handler_and_middleware_cannot_prevent_a_suspension(app, replacement):
+    seen = []
+
+    @app.middleware
+    def swallow(job):
+        try:
+            yield
+        except BaseException as error:
+            seen.append(type(error))
+            if replacement:
+                raise replacement from None
+
+    def handler(job):
+        for call in (lambda: job.sleep_for("a", 1), lambda: job.step("b", lambda: seen.append("ran"))):
+            with contextlib.suppress(BaseException):
+                call()
+
+    assert awaited(run_once(app, handler, record("a"))) == (["a"], 1)
+    assert seen == [muster.Suspended]
+
+
+def test_tasks_suspend_together_after_their_steps(app, caplog):
+    finished = []
+
+    async def handler(job):
+        async def slow():
+            await job.astep("slow", lambda: asyncio.sleep(0.05))
+            finished.append("slow")
+            await asyncio.gather(asyncio.gather(job.asleep_for("b", 1)))
+
+        async def both():
+            await job.agather([await job.atimer("c", 1), await job.atimer("d", 1)])
+
+        for task in [asyncio.create_task(each) for each in (job.asleep_for("a", 1), slow(), both())]:
+            await task
+
+    assert awaited(run_once(app, handler, *map(record, "abcd"))) == (list("abcd"), 1)
+    gc.collect()
+    assert finished == ["slow"]
+    assert not [entry for entry in caplog.records if entry.levelno >= logging.WARNING]
+
+
+def test_waiting_thread_lets_a_step_of_another_thread_finish(app):
+    running, finished = threading.Event(), []
+
+    def handler(job):
+        def slow():
+            running.set()
+            while not job._steps.suspension._waiters:
+                job.sleep(0.001)
+
+        with ThreadPoolExecutor(1) as threads:
+            threads.submit(lambda: finished.append(job.step("slow", slow)))
+            assert running.wait(TIMEOUT)
+            job.sleep_for("a", 1)
+
+    assert (awaited(run_once(app, handler, record("a"))), finished) == ((["a"], 1), [None])
+
+
+def test_blocking_wait_does_not_deadlock_the_event_loop(app):
+    async def handler(job):
+        task = asyncio.create_task(job.astep("slow", asyncio.Event().wait))
+        await asyncio.sleep(0)
+        job.sleep_for("a", 1)
+        await task
+
+    assert "use the async variant" in run_once(app, handler, record("a")).failed.error.message
+
+
+@pytest.mark.parametrize(("compensates", "failed_steps"), [(False, ["a"]), (True, [])])
+def test_only_uncompensated_failure_is_reported_as_a_failed_step(app, pack, compensates, failed_steps):
+    async def handler(job):
+        try:
+            await asyncio.gather(job.acall("a", pack.prepare(1)), job.acall("b", pack.prepare(1)))
+        except muster.ChildFailed:
+            if compensates:
+                await job.astep("undo", lambda: asyncio.sleep(0))
+            raise
+
+    opened = {"opened_at": {"seconds": 1}, "child_id": "child"}
+    failed = record("a", "child", "failed", position=1, completed_at={"seconds": 2}, **opened)
+    report = run_once(app, handler, failed, record("b", "child", **opened)).failed
+    assert (report.not_retryable, report.failed_steps) == (True, failed_steps)
+
+
+def test_full_quota_snoozes_the_job_even_if_the_handler_catches_errors(app, pack):
+    def handler(job):
+        try:
+            job.call("a", pack.prepare(1))
+        except Exception:
+            pytest.fail("the handler must not see the rejection")
+
+    error = muster.NotDone("full", "RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED", retry_after=3)
+    assert run_once(app, handler, error=error).snoozed.delay.seconds == 3
+
+
+@pytest.mark.parametrize(
+    ("handler", "code", "field", "message"),
+    [
+        (lambda job: job.sleep_for("a", 1), "UNIMPLEMENTED", None, ""),
+        (lambda job: job.sleep_for("a", 1), "INVALID_ARGUMENT", "level", ""),
+        (
+            lambda job: job.step("a", lambda: 1 / 0, record_errors=True),
+            "INVALID_ARGUMENT",
+            "step.result",
+            "65537 bytes",
+        ),
+    ],
+)
+def test_older_cluster_fails_the_attempt_with_advice(app, handler, code, field, message):
+    failed = run_once(app, handler, error=muster.NotDone(message, code, "REASON", field)).failed
+    assert "muster cluster upgrade" in failed.error.message and not failed.not_retryable
+
+
+def test_redrive_from_a_step_is_not_sent_to_a_node_that_would_ignore_it(app, pack):
+    with testing.record(app), pytest.raises(muster.NotDone, match=r"release 0\.4"):
+        pack.enqueue(1).redrive(from_step="a")
