@@ -1,4 +1,4 @@
-"""Three real nodes on loopback ports."""
+"""Real nodes on loopback ports."""
 
 import contextlib
 import http.client
@@ -13,8 +13,6 @@ from typing import Any
 
 from .program import environment
 from .waiting import TIMEOUT, eventually
-
-_NODES = (1, 2, 3)
 
 
 def free_ports(count: int) -> list[int]:
@@ -34,18 +32,18 @@ def result_of(job: dict[str, Any]) -> Any:
 
 
 class Cluster:
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, size: int = 3) -> None:
         self._directory = directory
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
         self.addresses: dict[int, str] = {}
-        free = (f"127.0.0.1:{port}" for port in free_ports(3 * len(_NODES)))
+        free = (f"127.0.0.1:{port}" for port in free_ports(3 * size))
         config = 'cluster = "conformance"\n'
-        for node in _NODES:
+        for node in range(1, size + 1):
             self.addresses[node] = next(free)
             config += f'[[node]]\nid = {node}\ndata = "node-{node}"\napi = "{self.addresses[node]}"\n'
             config += f'peer = "{next(free)}"\nmetrics = "{next(free)}"\n'
         (directory / "cluster.toml").write_text(config)
-        for node in _NODES:
+        for node in self.addresses:
             self.start(node)
 
     def start(self, node: int) -> None:

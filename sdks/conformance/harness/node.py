@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 from muster._proto import admin_pb2, jobs_pb2
 from muster._proto import workers_pb2 as pb
 
+from .durable import opened
 from .faults import Fault, Loss, Rejection
 from .listener import Listener
 from .session import Session
@@ -54,8 +55,10 @@ class Node(grpc.GenericRpcHandler):
         self.session_ttl = 600
         #: The response to every accepted `ConfirmStart`.
         self.confirmation = pb.ConfirmStartResponse()
-        self._methods = [Method(self._lose) for _ in range(5)]
-        self.get_status, self.hello, self.enqueue, self.keep_step, self.confirm_start = self._methods
+        #: The steps that `OpenSteps` reports as complete. Every other wait that it opens is pending.
+        self.completed_steps: list[jobs_pb2.StepRecord] = []
+        self._methods = [Method(self._lose) for _ in range(6)]
+        self.get_status, self.hello, self.enqueue, self.keep_step, self.open_steps, self.confirm_start = self._methods
         self.sessions: list[Session] = []
         self._returned = 0
         self._closed = threading.Event()
@@ -64,6 +67,7 @@ class Node(grpc.GenericRpcHandler):
             "/muster.v1.JobService/Enqueue": (jobs_pb2.EnqueueRequest, self._enqueue),
             "/muster.v1.JobService/EnqueueMany": (jobs_pb2.EnqueueManyRequest, self._enqueue_many),
             "/muster.v1.WorkerService/KeepStep": (pb.KeepStepRequest, self._keep_step),
+            "/muster.v1.WorkerService/OpenSteps": (pb.OpenStepsRequest, self._open_steps),
             "/muster.v1.WorkerService/ConfirmStart": (pb.ConfirmStartRequest, self._confirm_start),
         }
         options = [("grpc.max_receive_message_length", _MESSAGE_BYTES_MAX), ("grpc.so_reuseport", 0)]
@@ -109,6 +113,13 @@ class Node(grpc.GenericRpcHandler):
     def _keep_step(self, request: pb.KeepStepRequest) -> Message:
         self.keep_step.receive(request)
         return pb.KeepStepResponse()
+
+    def _open_steps(self, request: pb.OpenStepsRequest) -> Message:
+        self.open_steps.receive(request)
+        completed = {(step.name, step.signal_number): step for step in self.completed_steps}
+        requested = [completed.pop((step.name, step.signal.number), opened(step)) for step in request.steps]
+        others = [step for step in completed.values() if step.position > request.after_position]
+        return pb.OpenStepsResponse(steps=requested + others)
 
     def _confirm_start(self, request: pb.ConfirmStartRequest) -> Message:
         self.confirm_start.receive(request)

@@ -151,9 +151,9 @@ def test_rule_14_errors_map_to_outcomes(connect):
 
 def test_rule_14_reports_stay_within_the_limits(connect):
     _, session = connect()
-    # The quotation marks of a JSON string take two bytes.
-    largest = (64 << 10) - 2
-    for op, error_class in [("return", "ResultTooLarge"), ("checkpoint", "CheckpointTooLarge")]:
+    for op, limit, error_class in [("return", 256, "ResultTooLarge"), ("checkpoint", 64, "CheckpointTooLarge")]:
+        # The quotation marks of a JSON string take two bytes.
+        largest = (limit << 10) - 2
         assert session.run(job(do(op, "x", repeat=largest))).HasField("succeeded")
         failed = session.run(job(do(op, "x", repeat=largest + 1))).failed
         assert (getattr(failed.error, "class"), failed.not_retryable) == (error_class, True)

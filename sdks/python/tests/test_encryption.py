@@ -1,6 +1,7 @@
 """The encryption format, against the vectors that all clients share."""
 
 import json
+import uuid
 from base64 import b64decode
 
 import pytest
@@ -8,7 +9,7 @@ from harness import TESTS
 
 import muster
 from muster._codec import Codec
-from muster._proto.jobs_pb2 import Payload
+from muster._proto.jobs_pb2 import Payload, SignalJobResponse
 
 VECTORS = json.loads((TESTS.parents[1] / "conformance/encryption-vectors.json").read_text(encoding="utf-8"))
 
@@ -39,6 +40,21 @@ def test_encrypt_payload(case):
 @vectors("payloads", "decrypt_only_payloads")
 def test_decrypt_payload(case):
     assert codec(case).read_payload(encrypted_payload(case)) == (b64decode(case["data"]), case["content_type"])
+
+
+@vectors("signals")
+def test_signal_is_encrypted(case):
+    sent = []
+
+    def respond(request, tenant):
+        sent.append(request.payload)
+        yield 0
+        return SignalJobResponse()
+
+    client = muster.Client(keyring=codec(case).keyring, tenant=case["tenant"])
+    client._connection.intercept = respond
+    client.handle(uuid.uuid4()).signal(case["signal"], json.loads(b64decode(case["data"])), signal_id=case["call"])
+    assert sent == [encrypted_payload(case)]
 
 
 @vectors("rejected_payloads")
