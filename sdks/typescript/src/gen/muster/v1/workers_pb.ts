@@ -6,7 +6,7 @@ import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobu
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Duration, DurationJson, Timestamp, TimestampJson, Value, ValueJson } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_duration, file_google_protobuf_struct, file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
-import type { AbandonedAttempt, AbandonedAttemptJson, Attempt, AttemptJson, Consistency, ConsistencyJson, Freshness, FreshnessJson, JobError, JobErrorJson, JobLog, JobLogJson, JobSpec, JobSpecJson, JobState, JobStateJson, Payload, PayloadJson, Progress, ProgressJson, ReceivedEvent, ReceivedEventJson, Step, StepJson } from "./jobs_pb.js";
+import type { AbandonedAttempt, AbandonedAttemptJson, Attempt, AttemptJson, Consistency, ConsistencyJson, Freshness, FreshnessJson, JobError, JobErrorJson, JobLog, JobLogJson, JobSpec, JobSpecJson, JobState, JobStateJson, Payload, PayloadJson, Progress, ProgressJson, ReceivedEvent, ReceivedEventJson, Step, StepId, StepIdJson, StepJson, StepRecord, StepRecordJson } from "./jobs_pb.js";
 import { file_muster_v1_jobs } from "./jobs_pb.js";
 import { file_muster_v1_rights } from "./rights_pb.js";
 import type { ParentResult, ParentResultJson } from "./workflows_pb.js";
@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file muster/v1/workers.proto.
  */
 export const file_muster_v1_workers: GenFile = /*@__PURE__*/
-  fileDesc("ChdtdXN0ZXIvdjEvd29ya2Vycy5wcm90bxIJbXVzdGVyLnYxImcKC1dvcmtSZXF1ZXN0EicKBWhlbGxvGAEgASgLMhYubXVzdGVyLnYxLldvcmtlckhlbGxvSAASJgoEd29yaxgCIAEoCzIWLm11c3Rlci52MS5Xb3JrZXJGcmFtZUgAQgcKBWZyYW1lIrgCCgtXb3JrZXJIZWxsbxIMCgRuYW1lGAEgASgJEg8KB3RlbmFudHMYAiADKAkSDgoGcXVldWVzGAMgAygJEiQKBWtpbmRzGAQgAygLMhUubXVzdGVyLnYxLldvcmtlcktpbmQSMgoGbGFiZWxzGAUgAygLMiIubXVzdGVyLnYxLldvcmtlckhlbGxvLkxhYmVsc0VudHJ5Ei4KC3Nlc3Npb25fdHRsGAYgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg0KBXNsb3RzGAcgASgNEhkKEW1lc3NhZ2VfYnl0ZXNfbWF4GAggASgNEhcKD2NvbmZpcm1zX3N0YXJ0cxgJIAEoCBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIkQKCldvcmtlcktpbmQSDAoEa2luZBgBIAEoCRITCgttaW5fdmVyc2lvbhgCIAEoDRITCgttYXhfdmVyc2lvbhgDIAEoDSK5AQoLV29ya2VyRnJhbWUSKQoHcmVwb3J0cxgBIAMoCzIYLm11c3Rlci52MS5BdHRlbXB0UmVwb3J0Eg8KB2NyZWRpdHMYAiABKA0SDQoFcXVpZXQYAyABKAgSCwoDYnllGAQgASgIEiEKBW5vdGVzGAUgAygLMhIubXVzdGVyLnYxLkpvYk5vdGUSLwoJYWJhbmRvbmVkGAYgASgLMhwubXVzdGVyLnYxLkFiYW5kb25lZEF0dGVtcHRzIkIKEUFiYW5kb25lZEF0dGVtcHRzEi0KCGF0dGVtcHRzGAEgAygLMhsubXVzdGVyLnYxLkFiYW5kb25lZEF0dGVtcHQiyAEKB0pvYk5vdGUSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEhcKCmNoZWNrcG9pbnQYAyABKAxIAIgBARIlCghwcm9ncmVzcxgEIAEoCzITLm11c3Rlci52MS5Qcm9ncmVzcxIvCg9jaGVja3BvaW50X2pzb24YBSABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSHgoDbG9nGEsgASgLMhEubXVzdGVyLnYxLkpvYkxvZ0INCgtfY2hlY2twb2ludCI0ChBIZWFydGJlYXRSZXF1ZXN0EiAKBG5vdGUYASABKAsyEi5tdXN0ZXIudjEuSm9iTm90ZSJXChFIZWFydGJlYXRSZXNwb25zZRIUCgxjYW5jZWxfYXNrZWQYASABKAgSLAoJdGltZV9sZWZ0GAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIrgCCg1BdHRlbXB0UmVwb3J0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIpCglzdWNjZWVkZWQYAyABKAsyFC5tdXN0ZXIudjEuU3VjY2VlZGVkSAASIwoGZmFpbGVkGAQgASgLMhEubXVzdGVyLnYxLkZhaWxlZEgAEikKCXByZWVtcHRlZBgFIAEoCzIULm11c3Rlci52MS5QcmVlbXB0ZWRIABIlCgdzbm9vemVkGAYgASgLMhIubXVzdGVyLnYxLlNub296ZWRIABIwCgljYW5jZWxsZWQYByABKAsyGy5tdXN0ZXIudjEuQXR0ZW1wdENhbmNlbGxlZEgAEikKCXRocm90dGxlZBgIIAEoCzIULm11c3Rlci52MS5UaHJvdHRsZWRIAEIJCgdvdXRjb21lIm4KCVN1Y2NlZWRlZBIOCgZyZXN1bHQYASABKAwSKwoLcmVzdWx0X2pzb24YAiABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSJAoIY2hpbGRyZW4YAyADKAsyEi5tdXN0ZXIudjEuSm9iU3BlYyKEAQoGRmFpbGVkEiIKBWVycm9yGAEgASgLMhMubXVzdGVyLnYxLkpvYkVycm9yEhUKDW5vdF9yZXRyeWFibGUYAiABKAgSLgoLcmV0cnlfYWZ0ZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDwoHY3Jhc2hlZBgEIAEoCCILCglQcmVlbXB0ZWQiVwoHU25vb3plZBIoCgVkZWxheRgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIiCgVlcnJvchgCIAEoCzITLm11c3Rlci52MS5Kb2JFcnJvciISChBBdHRlbXB0Q2FuY2VsbGVkImwKCVRocm90dGxlZBILCgNrZXkYASABKAkSLgoLcmV0cnlfYWZ0ZXIYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SIgoFZXJyb3IYAyABKAsyEy5tdXN0ZXIudjEuSm9iRXJyb3IiagoMV29ya1Jlc3BvbnNlEisKB3dlbGNvbWUYASABKAsyGC5tdXN0ZXIudjEuV29ya2VyV2VsY29tZUgAEiQKBHdvcmsYAiABKAsyFC5tdXN0ZXIudjEuTm9kZUZyYW1lSABCBwoFZnJhbWUiZAoNV29ya2VyV2VsY29tZRISCgpzZXNzaW9uX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAQSLgoLc2Vzc2lvbl90dGwYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ioQEKCU5vZGVGcmFtZRIiCgRqb2JzGAEgAygLMhQubXVzdGVyLnYxLkxlYXNlZEpvYhIiCgRhY2tzGAIgAygLMhQubXVzdGVyLnYxLlJlcG9ydEFjaxIlCgVzdG9wcxgDIAMoCzIWLm11c3Rlci52MS5TdG9wQXR0ZW1wdBIUCgxnb19lbHNld2hlcmUYBCABKAgSDwoHZHJhaW5lZBgFIAEoCCKuBgoJTGVhc2VkSm9iEgoKAmlkGAEgASgJEg4KBnRlbmFudBgCIAEoCRINCgVxdWV1ZRgDIAEoCRIMCgRraW5kGAQgASgJEhYKDnNjaGVtYV92ZXJzaW9uGAUgASgNEiMKB3BheWxvYWQYBiABKAsyEi5tdXN0ZXIudjEuUGF5bG9hZBI0CghtZXRhZGF0YRgHIAMoCzIiLm11c3Rlci52MS5MZWFzZWRKb2IuTWV0YWRhdGFFbnRyeRINCgVmZW5jZRgIIAEoBBIPCgdhdHRlbXB0GAkgASgNEiwKCGRlYWRsaW5lGAogASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIwCgxhdmFpbGFibGVfYXQYCyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDG1heF9hdHRlbXB0cxgMIAEoDRISCgpsaW1pdF9rZXlzGA0gAygJEhQKDG9yZGVyaW5nX2tleRgOIAEoCRIQCghzZXF1ZW5jZRgPIAEoBBINCgVzbG90cxgQIAEoDRIsCgl0aW1lX2xlZnQYESABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEgoKY2hlY2twb2ludBgSIAEoDBIvCg9jaGVja3BvaW50X2pzb24YEyABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSHgoFc3RlcHMYFCADKAsyDy5tdXN0ZXIudjEuU3RlcBI0ChFoZWFydGJlYXRfdGltZW91dBg8IAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIoCgdwYXJlbnRzGFAgAygLMhcubXVzdGVyLnYxLlBhcmVudFJlc3VsdBINCgViYXRjaBhaIAEoCRInCgVldmVudBhbIAEoCzIYLm11c3Rlci52MS5SZWNlaXZlZEV2ZW50Eg8KB3N1c3BlY3QYXCABKAgSJwoJaXNvbGF0aW9uGF0gASgOMhQubXVzdGVyLnYxLklzb2xhdGlvbhovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiyQEKCVJlcG9ydEFjaxIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQSKwoGcmVzdWx0GAMgASgOMhsubXVzdGVyLnYxLlJlcG9ydEFjay5SZXN1bHQSIgoFc3RhdGUYBCABKA4yEy5tdXN0ZXIudjEuSm9iU3RhdGUiTAoGUmVzdWx0EhYKElJFU1VMVF9VTlNQRUNJRklFRBAAEhMKD1JFU1VMVF9BQ0NFUFRFRBABEhUKEVJFU1VMVF9MRUFTRV9MT1NUEAIipwEKC1N0b3BBdHRlbXB0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBItCgZyZWFzb24YAyABKA4yHS5tdXN0ZXIudjEuU3RvcEF0dGVtcHQuUmVhc29uIkoKBlJlYXNvbhIWChJSRUFTT05fVU5TUEVDSUZJRUQQABIRCg1SRUFTT05fQ0FOQ0VMEAESFQoRUkVBU09OX0xFQVNFX0xPU1QQAiK9AgoQRmV0Y2hKb2JzUmVxdWVzdBIkCgVraW5kcxgBIAMoCzIVLm11c3Rlci52MS5Xb3JrZXJLaW5kEg4KBnF1ZXVlcxgCIAMoCRI3CgZsYWJlbHMYAyADKAsyJy5tdXN0ZXIudjEuRmV0Y2hKb2JzUmVxdWVzdC5MYWJlbHNFbnRyeRINCgVzbG90cxgEIAEoDRInCgR3YWl0GAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEiwKCWxlYXNlX2ZvchgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIMCgRuYW1lGAcgASgJEhcKD2NvbmZpcm1zX3N0YXJ0cxgIIAEoCBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIjcKEUZldGNoSm9ic1Jlc3BvbnNlEiIKBGpvYnMYASADKAsyFC5tdXN0ZXIudjEuTGVhc2VkSm9iIkAKFFJlcG9ydEF0dGVtcHRSZXF1ZXN0EigKBnJlcG9ydBgBIAEoCzIYLm11c3Rlci52MS5BdHRlbXB0UmVwb3J0IjsKFVJlcG9ydEF0dGVtcHRSZXNwb25zZRIiCgVzdGF0ZRgBIAEoDjITLm11c3Rlci52MS5Kb2JTdGF0ZSJPCg9LZWVwU3RlcFJlcXVlc3QSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEh0KBHN0ZXAYAyABKAsyDy5tdXN0ZXIudjEuU3RlcCISChBLZWVwU3RlcFJlc3BvbnNlIjQKE0NvbmZpcm1TdGFydFJlcXVlc3QSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEIkQKFENvbmZpcm1TdGFydFJlc3BvbnNlEiwKCXRpbWVfbGVmdBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJBChJMaXN0V29ya2Vyc1JlcXVlc3QSKwoLY29uc2lzdGVuY3kYASABKA4yFi5tdXN0ZXIudjEuQ29uc2lzdGVuY3kiZgoTTGlzdFdvcmtlcnNSZXNwb25zZRImCgd3b3JrZXJzGAEgAygLMhUubXVzdGVyLnYxLldvcmtlckluZm8SJwoJZnJlc2huZXNzGAIgASgLMhQubXVzdGVyLnYxLkZyZXNobmVzcyKpAwoKV29ya2VySW5mbxISCgpzZXNzaW9uX2lkGAEgASgJEgwKBG5hbWUYAiABKAkSDwoHbm9kZV9pZBgDIAEoBBIPCgd0ZW5hbnRzGAQgAygJEg4KBnF1ZXVlcxgFIAMoCRIkCgVraW5kcxgGIAMoCzIVLm11c3Rlci52MS5Xb3JrZXJLaW5kEjEKBmxhYmVscxgHIAMoCzIhLm11c3Rlci52MS5Xb3JrZXJJbmZvLkxhYmVsc0VudHJ5Ei0KCW9wZW5lZF9hdBgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDwoHcnVubmluZxgJIAEoDRIPCgdjcmVkaXRzGAogASgNEg0KBXF1aWV0GAsgASgIEg0KBXNsb3RzGAwgASgNEg8KB2dhdGhlcnMYDSABKA0SDwoHZHJhaW5lZBgOIAEoCBIuCglhYmFuZG9uZWQYDyADKAsyGy5tdXN0ZXIudjEuQWJhbmRvbmVkQXR0ZW1wdBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIlMKEEdldFdvcmtlclJlcXVlc3QSEgoKc2Vzc2lvbl9pZBgBIAEoCRIrCgtjb25zaXN0ZW5jeRgCIAEoDjIWLm11c3Rlci52MS5Db25zaXN0ZW5jeSLMAQoRR2V0V29ya2VyUmVzcG9uc2USJQoGd29ya2VyGAEgASgLMhUubXVzdGVyLnYxLldvcmtlckluZm8SKQoHcnVubmluZxgCIAMoCzIYLm11c3Rlci52MS5Xb3JrZXJBdHRlbXB0EigKBnJlY2VudBgDIAMoCzIYLm11c3Rlci52MS5Xb3JrZXJBdHRlbXB0EhIKCmluY29tcGxldGUYBCABKAgSJwoJZnJlc2huZXNzGAUgASgLMhQubXVzdGVyLnYxLkZyZXNobmVzcyJSCg1Xb3JrZXJBdHRlbXB0Eg4KBmpvYl9pZBgBIAEoCRIMCgRraW5kGAIgASgJEiMKB2F0dGVtcHQYAyABKAsyEi5tdXN0ZXIudjEuQXR0ZW1wdCIoChJEcmFpbldvcmtlclJlcXVlc3QSEgoKc2Vzc2lvbl9pZBgBIAEoCSImChNEcmFpbldvcmtlclJlc3BvbnNlEg8KB3J1bm5pbmcYASABKA0qUwoJSXNvbGF0aW9uEhkKFUlTT0xBVElPTl9VTlNQRUNJRklFRBAAEhUKEUlTT0xBVElPTl9QUk9DRVNTEAESFAoQSVNPTEFUSU9OX1dPUktFUhACMuAFCg1Xb3JrZXJTZXJ2aWNlEkEKBFdvcmsSFi5tdXN0ZXIudjEuV29ya1JlcXVlc3QaFy5tdXN0ZXIudjEuV29ya1Jlc3BvbnNlIgTogSYFKAEwARJMCglGZXRjaEpvYnMSGy5tdXN0ZXIudjEuRmV0Y2hKb2JzUmVxdWVzdBocLm11c3Rlci52MS5GZXRjaEpvYnNSZXNwb25zZSIE6IEmBRJYCg1SZXBvcnRBdHRlbXB0Eh8ubXVzdGVyLnYxLlJlcG9ydEF0dGVtcHRSZXF1ZXN0GiAubXVzdGVyLnYxLlJlcG9ydEF0dGVtcHRSZXNwb25zZSIE6IEmBRJMCglIZWFydGJlYXQSGy5tdXN0ZXIudjEuSGVhcnRiZWF0UmVxdWVzdBocLm11c3Rlci52MS5IZWFydGJlYXRSZXNwb25zZSIE6IEmBRJJCghLZWVwU3RlcBIaLm11c3Rlci52MS5LZWVwU3RlcFJlcXVlc3QaGy5tdXN0ZXIudjEuS2VlcFN0ZXBSZXNwb25zZSIE6IEmBRJVCgxDb25maXJtU3RhcnQSHi5tdXN0ZXIudjEuQ29uZmlybVN0YXJ0UmVxdWVzdBofLm11c3Rlci52MS5Db25maXJtU3RhcnRSZXNwb25zZSIE6IEmBRJSCgtMaXN0V29ya2VycxIdLm11c3Rlci52MS5MaXN0V29ya2Vyc1JlcXVlc3QaHi5tdXN0ZXIudjEuTGlzdFdvcmtlcnNSZXNwb25zZSIE6IEmAhJMCglHZXRXb3JrZXISGy5tdXN0ZXIudjEuR2V0V29ya2VyUmVxdWVzdBocLm11c3Rlci52MS5HZXRXb3JrZXJSZXNwb25zZSIE6IEmAhJSCgtEcmFpbldvcmtlchIdLm11c3Rlci52MS5EcmFpbldvcmtlclJlcXVlc3QaHi5tdXN0ZXIudjEuRHJhaW5Xb3JrZXJSZXNwb25zZSIE6IEmBmIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_struct, file_google_protobuf_timestamp, file_muster_v1_jobs, file_muster_v1_rights, file_muster_v1_workflows]);
+  fileDesc("ChdtdXN0ZXIvdjEvd29ya2Vycy5wcm90bxIJbXVzdGVyLnYxImcKC1dvcmtSZXF1ZXN0EicKBWhlbGxvGAEgASgLMhYubXVzdGVyLnYxLldvcmtlckhlbGxvSAASJgoEd29yaxgCIAEoCzIWLm11c3Rlci52MS5Xb3JrZXJGcmFtZUgAQgcKBWZyYW1lIrgCCgtXb3JrZXJIZWxsbxIMCgRuYW1lGAEgASgJEg8KB3RlbmFudHMYAiADKAkSDgoGcXVldWVzGAMgAygJEiQKBWtpbmRzGAQgAygLMhUubXVzdGVyLnYxLldvcmtlcktpbmQSMgoGbGFiZWxzGAUgAygLMiIubXVzdGVyLnYxLldvcmtlckhlbGxvLkxhYmVsc0VudHJ5Ei4KC3Nlc3Npb25fdHRsGAYgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg0KBXNsb3RzGAcgASgNEhkKEW1lc3NhZ2VfYnl0ZXNfbWF4GAggASgNEhcKD2NvbmZpcm1zX3N0YXJ0cxgJIAEoCBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIkQKCldvcmtlcktpbmQSDAoEa2luZBgBIAEoCRITCgttaW5fdmVyc2lvbhgCIAEoDRITCgttYXhfdmVyc2lvbhgDIAEoDSK5AQoLV29ya2VyRnJhbWUSKQoHcmVwb3J0cxgBIAMoCzIYLm11c3Rlci52MS5BdHRlbXB0UmVwb3J0Eg8KB2NyZWRpdHMYAiABKA0SDQoFcXVpZXQYAyABKAgSCwoDYnllGAQgASgIEiEKBW5vdGVzGAUgAygLMhIubXVzdGVyLnYxLkpvYk5vdGUSLwoJYWJhbmRvbmVkGAYgASgLMhwubXVzdGVyLnYxLkFiYW5kb25lZEF0dGVtcHRzIkIKEUFiYW5kb25lZEF0dGVtcHRzEi0KCGF0dGVtcHRzGAEgAygLMhsubXVzdGVyLnYxLkFiYW5kb25lZEF0dGVtcHQiyAEKB0pvYk5vdGUSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEhcKCmNoZWNrcG9pbnQYAyABKAxIAIgBARIlCghwcm9ncmVzcxgEIAEoCzITLm11c3Rlci52MS5Qcm9ncmVzcxIvCg9jaGVja3BvaW50X2pzb24YBSABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSHgoDbG9nGEsgASgLMhEubXVzdGVyLnYxLkpvYkxvZ0INCgtfY2hlY2twb2ludCI0ChBIZWFydGJlYXRSZXF1ZXN0EiAKBG5vdGUYASABKAsyEi5tdXN0ZXIudjEuSm9iTm90ZSJXChFIZWFydGJlYXRSZXNwb25zZRIUCgxjYW5jZWxfYXNrZWQYASABKAgSLAoJdGltZV9sZWZ0GAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIuMCCg1BdHRlbXB0UmVwb3J0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIpCglzdWNjZWVkZWQYAyABKAsyFC5tdXN0ZXIudjEuU3VjY2VlZGVkSAASIwoGZmFpbGVkGAQgASgLMhEubXVzdGVyLnYxLkZhaWxlZEgAEikKCXByZWVtcHRlZBgFIAEoCzIULm11c3Rlci52MS5QcmVlbXB0ZWRIABIlCgdzbm9vemVkGAYgASgLMhIubXVzdGVyLnYxLlNub296ZWRIABIwCgljYW5jZWxsZWQYByABKAsyGy5tdXN0ZXIudjEuQXR0ZW1wdENhbmNlbGxlZEgAEikKCXRocm90dGxlZBgIIAEoCzIULm11c3Rlci52MS5UaHJvdHRsZWRIABIpCglzdXNwZW5kZWQYCSABKAsyFC5tdXN0ZXIudjEuU3VzcGVuZGVkSABCCQoHb3V0Y29tZSJuCglTdWNjZWVkZWQSDgoGcmVzdWx0GAEgASgMEisKC3Jlc3VsdF9qc29uGAIgASgLMhYuZ29vZ2xlLnByb3RvYnVmLlZhbHVlEiQKCGNoaWxkcmVuGAMgAygLMhIubXVzdGVyLnYxLkpvYlNwZWMimgEKBkZhaWxlZBIiCgVlcnJvchgBIAEoCzITLm11c3Rlci52MS5Kb2JFcnJvchIVCg1ub3RfcmV0cnlhYmxlGAIgASgIEi4KC3JldHJ5X2FmdGVyGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg8KB2NyYXNoZWQYBCABKAgSFAoMZmFpbGVkX3N0ZXBzGAUgAygJIjwKCVN1c3BlbmRlZBIgCgVzdGVwcxgBIAMoCzIRLm11c3Rlci52MS5TdGVwSWQSDQoFY291bnQYAiABKA0iCwoJUHJlZW1wdGVkIlcKB1Nub296ZWQSKAoFZGVsYXkYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SIgoFZXJyb3IYAiABKAsyEy5tdXN0ZXIudjEuSm9iRXJyb3IiEgoQQXR0ZW1wdENhbmNlbGxlZCJsCglUaHJvdHRsZWQSCwoDa2V5GAEgASgJEi4KC3JldHJ5X2FmdGVyGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEiIKBWVycm9yGAMgASgLMhMubXVzdGVyLnYxLkpvYkVycm9yImoKDFdvcmtSZXNwb25zZRIrCgd3ZWxjb21lGAEgASgLMhgubXVzdGVyLnYxLldvcmtlcldlbGNvbWVIABIkCgR3b3JrGAIgASgLMhQubXVzdGVyLnYxLk5vZGVGcmFtZUgAQgcKBWZyYW1lImQKDVdvcmtlcldlbGNvbWUSEgoKc2Vzc2lvbl9pZBgBIAEoCRIPCgdub2RlX2lkGAIgASgEEi4KC3Nlc3Npb25fdHRsGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIqEBCglOb2RlRnJhbWUSIgoEam9icxgBIAMoCzIULm11c3Rlci52MS5MZWFzZWRKb2ISIgoEYWNrcxgCIAMoCzIULm11c3Rlci52MS5SZXBvcnRBY2sSJQoFc3RvcHMYAyADKAsyFi5tdXN0ZXIudjEuU3RvcEF0dGVtcHQSFAoMZ29fZWxzZXdoZXJlGAQgASgIEg8KB2RyYWluZWQYBSABKAgi2AYKCUxlYXNlZEpvYhIKCgJpZBgBIAEoCRIOCgZ0ZW5hbnQYAiABKAkSDQoFcXVldWUYAyABKAkSDAoEa2luZBgEIAEoCRIWCg5zY2hlbWFfdmVyc2lvbhgFIAEoDRIjCgdwYXlsb2FkGAYgASgLMhIubXVzdGVyLnYxLlBheWxvYWQSNAoIbWV0YWRhdGEYByADKAsyIi5tdXN0ZXIudjEuTGVhc2VkSm9iLk1ldGFkYXRhRW50cnkSDQoFZmVuY2UYCCABKAQSDwoHYXR0ZW1wdBgJIAEoDRIsCghkZWFkbGluZRgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASMAoMYXZhaWxhYmxlX2F0GAsgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIUCgxtYXhfYXR0ZW1wdHMYDCABKA0SEgoKbGltaXRfa2V5cxgNIAMoCRIUCgxvcmRlcmluZ19rZXkYDiABKAkSEAoIc2VxdWVuY2UYDyABKAQSDQoFc2xvdHMYECABKA0SLAoJdGltZV9sZWZ0GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhIKCmNoZWNrcG9pbnQYEiABKAwSLwoPY2hlY2twb2ludF9qc29uGBMgASgLMhYuZ29vZ2xlLnByb3RvYnVmLlZhbHVlEh4KBXN0ZXBzGBQgAygLMg8ubXVzdGVyLnYxLlN0ZXASNAoRaGVhcnRiZWF0X3RpbWVvdXQYPCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SKAoHcGFyZW50cxhQIAMoCzIXLm11c3Rlci52MS5QYXJlbnRSZXN1bHQSDQoFYmF0Y2gYWiABKAkSJwoFZXZlbnQYWyABKAsyGC5tdXN0ZXIudjEuUmVjZWl2ZWRFdmVudBIPCgdzdXNwZWN0GFwgASgIEicKCWlzb2xhdGlvbhhdIAEoDjIULm11c3Rlci52MS5Jc29sYXRpb24SKAoIdGltZWxpbmUYlgEgAygLMhUubXVzdGVyLnYxLlN0ZXBSZWNvcmQaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIskBCglSZXBvcnRBY2sSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEisKBnJlc3VsdBgDIAEoDjIbLm11c3Rlci52MS5SZXBvcnRBY2suUmVzdWx0EiIKBXN0YXRlGAQgASgOMhMubXVzdGVyLnYxLkpvYlN0YXRlIkwKBlJlc3VsdBIWChJSRVNVTFRfVU5TUEVDSUZJRUQQABITCg9SRVNVTFRfQUNDRVBURUQQARIVChFSRVNVTFRfTEVBU0VfTE9TVBACIqcBCgtTdG9wQXR0ZW1wdBIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQSLQoGcmVhc29uGAMgASgOMh0ubXVzdGVyLnYxLlN0b3BBdHRlbXB0LlJlYXNvbiJKCgZSZWFzb24SFgoSUkVBU09OX1VOU1BFQ0lGSUVEEAASEQoNUkVBU09OX0NBTkNFTBABEhUKEVJFQVNPTl9MRUFTRV9MT1NUEAIivQIKEEZldGNoSm9ic1JlcXVlc3QSJAoFa2luZHMYASADKAsyFS5tdXN0ZXIudjEuV29ya2VyS2luZBIOCgZxdWV1ZXMYAiADKAkSNwoGbGFiZWxzGAMgAygLMicubXVzdGVyLnYxLkZldGNoSm9ic1JlcXVlc3QuTGFiZWxzRW50cnkSDQoFc2xvdHMYBCABKA0SJwoEd2FpdBgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIsCglsZWFzZV9mb3IYBiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDAoEbmFtZRgHIAEoCRIXCg9jb25maXJtc19zdGFydHMYCCABKAgaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASI3ChFGZXRjaEpvYnNSZXNwb25zZRIiCgRqb2JzGAEgAygLMhQubXVzdGVyLnYxLkxlYXNlZEpvYiJAChRSZXBvcnRBdHRlbXB0UmVxdWVzdBIoCgZyZXBvcnQYASABKAsyGC5tdXN0ZXIudjEuQXR0ZW1wdFJlcG9ydCI7ChVSZXBvcnRBdHRlbXB0UmVzcG9uc2USIgoFc3RhdGUYASABKA4yEy5tdXN0ZXIudjEuSm9iU3RhdGUicwoPS2VlcFN0ZXBSZXF1ZXN0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIdCgRzdGVwGAMgASgLMg8ubXVzdGVyLnYxLlN0ZXASIgoFZXJyb3IYBCABKAsyEy5tdXN0ZXIudjEuSm9iRXJyb3IiEgoQS2VlcFN0ZXBSZXNwb25zZSJsChBPcGVuU3RlcHNSZXF1ZXN0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIhCgVzdGVwcxgDIAMoCzISLm11c3Rlci52MS5OZXdTdGVwEhYKDmFmdGVyX3Bvc2l0aW9uGAQgASgNIr0BCgdOZXdTdGVwEgwKBG5hbWUYASABKAkSJQoFdGltZXIYAiABKAsyFC5tdXN0ZXIudjEuVGltZXJTdGVwSAASJQoFZXZlbnQYAyABKAsyFC5tdXN0ZXIudjEuRXZlbnRTdGVwSAASJQoFY2hpbGQYBCABKAsyFC5tdXN0ZXIudjEuQ2hpbGRTdGVwSAASJwoGc2lnbmFsGAUgASgLMhUubXVzdGVyLnYxLlNpZ25hbFN0ZXBIAEIGCgR3YWl0Il0KCVRpbWVyU3RlcBIoCgVkZWxheRgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhImCgJhdBgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiZAoJRXZlbnRTdGVwEgwKBG5hbWUYASABKAkSCwoDa2V5GAIgASgJEioKB3RpbWVvdXQYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEAoIb25seV9uZXcYBCABKAgiPAoJQ2hpbGRTdGVwEh8KA2pvYhgBIAEoCzISLm11c3Rlci52MS5Kb2JTcGVjEg4KBmRldGFjaBgCIAEoCCJICgpTaWduYWxTdGVwEg4KBm51bWJlchgBIAEoDRIqCgd0aW1lb3V0GAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIjkKEU9wZW5TdGVwc1Jlc3BvbnNlEiQKBXN0ZXBzGAEgAygLMhUubXVzdGVyLnYxLlN0ZXBSZWNvcmQiNAoTQ29uZmlybVN0YXJ0UmVxdWVzdBIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQiRAoUQ29uZmlybVN0YXJ0UmVzcG9uc2USLAoJdGltZV9sZWZ0GAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIkEKEkxpc3RXb3JrZXJzUmVxdWVzdBIrCgtjb25zaXN0ZW5jeRgBIAEoDjIWLm11c3Rlci52MS5Db25zaXN0ZW5jeSJmChNMaXN0V29ya2Vyc1Jlc3BvbnNlEiYKB3dvcmtlcnMYASADKAsyFS5tdXN0ZXIudjEuV29ya2VySW5mbxInCglmcmVzaG5lc3MYAiABKAsyFC5tdXN0ZXIudjEuRnJlc2huZXNzIqkDCgpXb3JrZXJJbmZvEhIKCnNlc3Npb25faWQYASABKAkSDAoEbmFtZRgCIAEoCRIPCgdub2RlX2lkGAMgASgEEg8KB3RlbmFudHMYBCADKAkSDgoGcXVldWVzGAUgAygJEiQKBWtpbmRzGAYgAygLMhUubXVzdGVyLnYxLldvcmtlcktpbmQSMQoGbGFiZWxzGAcgAygLMiEubXVzdGVyLnYxLldvcmtlckluZm8uTGFiZWxzRW50cnkSLQoJb3BlbmVkX2F0GAggASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIPCgdydW5uaW5nGAkgASgNEg8KB2NyZWRpdHMYCiABKA0SDQoFcXVpZXQYCyABKAgSDQoFc2xvdHMYDCABKA0SDwoHZ2F0aGVycxgNIAEoDRIPCgdkcmFpbmVkGA4gASgIEi4KCWFiYW5kb25lZBgPIAMoCzIbLm11c3Rlci52MS5BYmFuZG9uZWRBdHRlbXB0Gi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiUwoQR2V0V29ya2VyUmVxdWVzdBISCgpzZXNzaW9uX2lkGAEgASgJEisKC2NvbnNpc3RlbmN5GAIgASgOMhYubXVzdGVyLnYxLkNvbnNpc3RlbmN5IswBChFHZXRXb3JrZXJSZXNwb25zZRIlCgZ3b3JrZXIYASABKAsyFS5tdXN0ZXIudjEuV29ya2VySW5mbxIpCgdydW5uaW5nGAIgAygLMhgubXVzdGVyLnYxLldvcmtlckF0dGVtcHQSKAoGcmVjZW50GAMgAygLMhgubXVzdGVyLnYxLldvcmtlckF0dGVtcHQSEgoKaW5jb21wbGV0ZRgEIAEoCBInCglmcmVzaG5lc3MYBSABKAsyFC5tdXN0ZXIudjEuRnJlc2huZXNzIlIKDVdvcmtlckF0dGVtcHQSDgoGam9iX2lkGAEgASgJEgwKBGtpbmQYAiABKAkSIwoHYXR0ZW1wdBgDIAEoCzISLm11c3Rlci52MS5BdHRlbXB0IigKEkRyYWluV29ya2VyUmVxdWVzdBISCgpzZXNzaW9uX2lkGAEgASgJIiYKE0RyYWluV29ya2VyUmVzcG9uc2USDwoHcnVubmluZxgBIAEoDSpTCglJc29sYXRpb24SGQoVSVNPTEFUSU9OX1VOU1BFQ0lGSUVEEAASFQoRSVNPTEFUSU9OX1BST0NFU1MQARIUChBJU09MQVRJT05fV09SS0VSEAIyrgYKDVdvcmtlclNlcnZpY2USQQoEV29yaxIWLm11c3Rlci52MS5Xb3JrUmVxdWVzdBoXLm11c3Rlci52MS5Xb3JrUmVzcG9uc2UiBOiBJgUoATABEkwKCUZldGNoSm9icxIbLm11c3Rlci52MS5GZXRjaEpvYnNSZXF1ZXN0GhwubXVzdGVyLnYxLkZldGNoSm9ic1Jlc3BvbnNlIgTogSYFElgKDVJlcG9ydEF0dGVtcHQSHy5tdXN0ZXIudjEuUmVwb3J0QXR0ZW1wdFJlcXVlc3QaIC5tdXN0ZXIudjEuUmVwb3J0QXR0ZW1wdFJlc3BvbnNlIgTogSYFEkwKCUhlYXJ0YmVhdBIbLm11c3Rlci52MS5IZWFydGJlYXRSZXF1ZXN0GhwubXVzdGVyLnYxLkhlYXJ0YmVhdFJlc3BvbnNlIgTogSYFEkkKCEtlZXBTdGVwEhoubXVzdGVyLnYxLktlZXBTdGVwUmVxdWVzdBobLm11c3Rlci52MS5LZWVwU3RlcFJlc3BvbnNlIgTogSYFEkwKCU9wZW5TdGVwcxIbLm11c3Rlci52MS5PcGVuU3RlcHNSZXF1ZXN0GhwubXVzdGVyLnYxLk9wZW5TdGVwc1Jlc3BvbnNlIgTogSYFElUKDENvbmZpcm1TdGFydBIeLm11c3Rlci52MS5Db25maXJtU3RhcnRSZXF1ZXN0Gh8ubXVzdGVyLnYxLkNvbmZpcm1TdGFydFJlc3BvbnNlIgTogSYFElIKC0xpc3RXb3JrZXJzEh0ubXVzdGVyLnYxLkxpc3RXb3JrZXJzUmVxdWVzdBoeLm11c3Rlci52MS5MaXN0V29ya2Vyc1Jlc3BvbnNlIgTogSYCEkwKCUdldFdvcmtlchIbLm11c3Rlci52MS5HZXRXb3JrZXJSZXF1ZXN0GhwubXVzdGVyLnYxLkdldFdvcmtlclJlc3BvbnNlIgTogSYCElIKC0RyYWluV29ya2VyEh0ubXVzdGVyLnYxLkRyYWluV29ya2VyUmVxdWVzdBoeLm11c3Rlci52MS5EcmFpbldvcmtlclJlc3BvbnNlIgTogSYGYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_struct, file_google_protobuf_timestamp, file_muster_v1_jobs, file_muster_v1_rights, file_muster_v1_workflows]);
 
 /**
  * @generated from message muster.v1.WorkRequest
@@ -515,6 +515,12 @@ export type AttemptReport = Message<"muster.v1.AttemptReport"> & {
      */
     value: Throttled;
     case: "throttled";
+  } | {
+    /**
+     * @generated from field: muster.v1.Suspended suspended = 9;
+     */
+    value: Suspended;
+    case: "suspended";
   } | { case: undefined; value?: undefined };
 };
 
@@ -561,6 +567,11 @@ export type AttemptReportJson = {
    * @generated from field: muster.v1.Throttled throttled = 8;
    */
   throttled?: ThrottledJson;
+
+  /**
+   * @generated from field: muster.v1.Suspended suspended = 9;
+   */
+  suspended?: SuspendedJson;
 };
 
 /**
@@ -640,6 +651,11 @@ export type Failed = Message<"muster.v1.Failed"> & {
    * @generated from field: bool crashed = 4;
    */
   crashed: boolean;
+
+  /**
+   * @generated from field: repeated string failed_steps = 5;
+   */
+  failedSteps: string[];
 };
 
 /**
@@ -665,6 +681,11 @@ export type FailedJson = {
    * @generated from field: bool crashed = 4;
    */
   crashed?: boolean;
+
+  /**
+   * @generated from field: repeated string failed_steps = 5;
+   */
+  failedSteps?: string[];
 };
 
 /**
@@ -673,6 +694,43 @@ export type FailedJson = {
  */
 export const FailedSchema: GenMessage<Failed, {jsonType: FailedJson}> = /*@__PURE__*/
   messageDesc(file_muster_v1_workers, 10);
+
+/**
+ * @generated from message muster.v1.Suspended
+ */
+export type Suspended = Message<"muster.v1.Suspended"> & {
+  /**
+   * @generated from field: repeated muster.v1.StepId steps = 1;
+   */
+  steps: StepId[];
+
+  /**
+   * @generated from field: uint32 count = 2;
+   */
+  count: number;
+};
+
+/**
+ * @generated from message muster.v1.Suspended
+ */
+export type SuspendedJson = {
+  /**
+   * @generated from field: repeated muster.v1.StepId steps = 1;
+   */
+  steps?: StepIdJson[];
+
+  /**
+   * @generated from field: uint32 count = 2;
+   */
+  count?: number;
+};
+
+/**
+ * Describes the message muster.v1.Suspended.
+ * Use `create(SuspendedSchema)` to create a new message.
+ */
+export const SuspendedSchema: GenMessage<Suspended, {jsonType: SuspendedJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 11);
 
 /**
  * @generated from message muster.v1.Preempted
@@ -691,7 +749,7 @@ export type PreemptedJson = {
  * Use `create(PreemptedSchema)` to create a new message.
  */
 export const PreemptedSchema: GenMessage<Preempted, {jsonType: PreemptedJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 11);
+  messageDesc(file_muster_v1_workers, 12);
 
 /**
  * @generated from message muster.v1.Snoozed
@@ -728,7 +786,7 @@ export type SnoozedJson = {
  * Use `create(SnoozedSchema)` to create a new message.
  */
 export const SnoozedSchema: GenMessage<Snoozed, {jsonType: SnoozedJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 12);
+  messageDesc(file_muster_v1_workers, 13);
 
 /**
  * @generated from message muster.v1.AttemptCancelled
@@ -747,7 +805,7 @@ export type AttemptCancelledJson = {
  * Use `create(AttemptCancelledSchema)` to create a new message.
  */
 export const AttemptCancelledSchema: GenMessage<AttemptCancelled, {jsonType: AttemptCancelledJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 13);
+  messageDesc(file_muster_v1_workers, 14);
 
 /**
  * @generated from message muster.v1.Throttled
@@ -794,7 +852,7 @@ export type ThrottledJson = {
  * Use `create(ThrottledSchema)` to create a new message.
  */
 export const ThrottledSchema: GenMessage<Throttled, {jsonType: ThrottledJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 14);
+  messageDesc(file_muster_v1_workers, 15);
 
 /**
  * @generated from message muster.v1.WorkResponse
@@ -838,7 +896,7 @@ export type WorkResponseJson = {
  * Use `create(WorkResponseSchema)` to create a new message.
  */
 export const WorkResponseSchema: GenMessage<WorkResponse, {jsonType: WorkResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 15);
+  messageDesc(file_muster_v1_workers, 16);
 
 /**
  * @generated from message muster.v1.WorkerWelcome
@@ -885,7 +943,7 @@ export type WorkerWelcomeJson = {
  * Use `create(WorkerWelcomeSchema)` to create a new message.
  */
 export const WorkerWelcomeSchema: GenMessage<WorkerWelcome, {jsonType: WorkerWelcomeJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 16);
+  messageDesc(file_muster_v1_workers, 17);
 
 /**
  * @generated from message muster.v1.NodeFrame
@@ -952,7 +1010,7 @@ export type NodeFrameJson = {
  * Use `create(NodeFrameSchema)` to create a new message.
  */
 export const NodeFrameSchema: GenMessage<NodeFrame, {jsonType: NodeFrameJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 17);
+  messageDesc(file_muster_v1_workers, 18);
 
 /**
  * @generated from message muster.v1.LeasedJob
@@ -1087,6 +1145,11 @@ export type LeasedJob = Message<"muster.v1.LeasedJob"> & {
    * @generated from field: muster.v1.Isolation isolation = 93;
    */
   isolation: Isolation;
+
+  /**
+   * @generated from field: repeated muster.v1.StepRecord timeline = 150;
+   */
+  timeline: StepRecord[];
 };
 
 /**
@@ -1222,6 +1285,11 @@ export type LeasedJobJson = {
    * @generated from field: muster.v1.Isolation isolation = 93;
    */
   isolation?: IsolationJson;
+
+  /**
+   * @generated from field: repeated muster.v1.StepRecord timeline = 150;
+   */
+  timeline?: StepRecordJson[];
 };
 
 /**
@@ -1229,7 +1297,7 @@ export type LeasedJobJson = {
  * Use `create(LeasedJobSchema)` to create a new message.
  */
 export const LeasedJobSchema: GenMessage<LeasedJob, {jsonType: LeasedJobJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 18);
+  messageDesc(file_muster_v1_workers, 19);
 
 /**
  * @generated from message muster.v1.ReportAck
@@ -1286,7 +1354,7 @@ export type ReportAckJson = {
  * Use `create(ReportAckSchema)` to create a new message.
  */
 export const ReportAckSchema: GenMessage<ReportAck, {jsonType: ReportAckJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 19);
+  messageDesc(file_muster_v1_workers, 20);
 
 /**
  * @generated from enum muster.v1.ReportAck.Result
@@ -1317,7 +1385,7 @@ export type ReportAck_ResultJson = "RESULT_UNSPECIFIED" | "RESULT_ACCEPTED" | "R
  * Describes the enum muster.v1.ReportAck.Result.
  */
 export const ReportAck_ResultSchema: GenEnum<ReportAck_Result, ReportAck_ResultJson> = /*@__PURE__*/
-  enumDesc(file_muster_v1_workers, 19, 0);
+  enumDesc(file_muster_v1_workers, 20, 0);
 
 /**
  * @generated from message muster.v1.StopAttempt
@@ -1364,7 +1432,7 @@ export type StopAttemptJson = {
  * Use `create(StopAttemptSchema)` to create a new message.
  */
 export const StopAttemptSchema: GenMessage<StopAttempt, {jsonType: StopAttemptJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 20);
+  messageDesc(file_muster_v1_workers, 21);
 
 /**
  * @generated from enum muster.v1.StopAttempt.Reason
@@ -1395,7 +1463,7 @@ export type StopAttempt_ReasonJson = "REASON_UNSPECIFIED" | "REASON_CANCEL" | "R
  * Describes the enum muster.v1.StopAttempt.Reason.
  */
 export const StopAttempt_ReasonSchema: GenEnum<StopAttempt_Reason, StopAttempt_ReasonJson> = /*@__PURE__*/
-  enumDesc(file_muster_v1_workers, 20, 0);
+  enumDesc(file_muster_v1_workers, 21, 0);
 
 /**
  * @generated from message muster.v1.FetchJobsRequest
@@ -1492,7 +1560,7 @@ export type FetchJobsRequestJson = {
  * Use `create(FetchJobsRequestSchema)` to create a new message.
  */
 export const FetchJobsRequestSchema: GenMessage<FetchJobsRequest, {jsonType: FetchJobsRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 21);
+  messageDesc(file_muster_v1_workers, 22);
 
 /**
  * @generated from message muster.v1.FetchJobsResponse
@@ -1519,7 +1587,7 @@ export type FetchJobsResponseJson = {
  * Use `create(FetchJobsResponseSchema)` to create a new message.
  */
 export const FetchJobsResponseSchema: GenMessage<FetchJobsResponse, {jsonType: FetchJobsResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 22);
+  messageDesc(file_muster_v1_workers, 23);
 
 /**
  * @generated from message muster.v1.ReportAttemptRequest
@@ -1546,7 +1614,7 @@ export type ReportAttemptRequestJson = {
  * Use `create(ReportAttemptRequestSchema)` to create a new message.
  */
 export const ReportAttemptRequestSchema: GenMessage<ReportAttemptRequest, {jsonType: ReportAttemptRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 23);
+  messageDesc(file_muster_v1_workers, 24);
 
 /**
  * @generated from message muster.v1.ReportAttemptResponse
@@ -1573,7 +1641,7 @@ export type ReportAttemptResponseJson = {
  * Use `create(ReportAttemptResponseSchema)` to create a new message.
  */
 export const ReportAttemptResponseSchema: GenMessage<ReportAttemptResponse, {jsonType: ReportAttemptResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 24);
+  messageDesc(file_muster_v1_workers, 25);
 
 /**
  * @generated from message muster.v1.KeepStepRequest
@@ -1593,6 +1661,11 @@ export type KeepStepRequest = Message<"muster.v1.KeepStepRequest"> & {
    * @generated from field: muster.v1.Step step = 3;
    */
   step?: Step | undefined;
+
+  /**
+   * @generated from field: muster.v1.JobError error = 4;
+   */
+  error?: JobError | undefined;
 };
 
 /**
@@ -1613,6 +1686,11 @@ export type KeepStepRequestJson = {
    * @generated from field: muster.v1.Step step = 3;
    */
   step?: StepJson;
+
+  /**
+   * @generated from field: muster.v1.JobError error = 4;
+   */
+  error?: JobErrorJson;
 };
 
 /**
@@ -1620,7 +1698,7 @@ export type KeepStepRequestJson = {
  * Use `create(KeepStepRequestSchema)` to create a new message.
  */
 export const KeepStepRequestSchema: GenMessage<KeepStepRequest, {jsonType: KeepStepRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 25);
+  messageDesc(file_muster_v1_workers, 26);
 
 /**
  * @generated from message muster.v1.KeepStepResponse
@@ -1639,7 +1717,335 @@ export type KeepStepResponseJson = {
  * Use `create(KeepStepResponseSchema)` to create a new message.
  */
 export const KeepStepResponseSchema: GenMessage<KeepStepResponse, {jsonType: KeepStepResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 26);
+  messageDesc(file_muster_v1_workers, 27);
+
+/**
+ * @generated from message muster.v1.OpenStepsRequest
+ */
+export type OpenStepsRequest = Message<"muster.v1.OpenStepsRequest"> & {
+  /**
+   * @generated from field: string job_id = 1;
+   */
+  jobId: string;
+
+  /**
+   * @generated from field: uint64 fence = 2;
+   */
+  fence: bigint;
+
+  /**
+   * @generated from field: repeated muster.v1.NewStep steps = 3;
+   */
+  steps: NewStep[];
+
+  /**
+   * @generated from field: uint32 after_position = 4;
+   */
+  afterPosition: number;
+};
+
+/**
+ * @generated from message muster.v1.OpenStepsRequest
+ */
+export type OpenStepsRequestJson = {
+  /**
+   * @generated from field: string job_id = 1;
+   */
+  jobId?: string;
+
+  /**
+   * @generated from field: uint64 fence = 2;
+   */
+  fence?: string;
+
+  /**
+   * @generated from field: repeated muster.v1.NewStep steps = 3;
+   */
+  steps?: NewStepJson[];
+
+  /**
+   * @generated from field: uint32 after_position = 4;
+   */
+  afterPosition?: number;
+};
+
+/**
+ * Describes the message muster.v1.OpenStepsRequest.
+ * Use `create(OpenStepsRequestSchema)` to create a new message.
+ */
+export const OpenStepsRequestSchema: GenMessage<OpenStepsRequest, {jsonType: OpenStepsRequestJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 28);
+
+/**
+ * @generated from message muster.v1.NewStep
+ */
+export type NewStep = Message<"muster.v1.NewStep"> & {
+  /**
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * @generated from oneof muster.v1.NewStep.wait
+   */
+  wait: {
+    /**
+     * @generated from field: muster.v1.TimerStep timer = 2;
+     */
+    value: TimerStep;
+    case: "timer";
+  } | {
+    /**
+     * @generated from field: muster.v1.EventStep event = 3;
+     */
+    value: EventStep;
+    case: "event";
+  } | {
+    /**
+     * @generated from field: muster.v1.ChildStep child = 4;
+     */
+    value: ChildStep;
+    case: "child";
+  } | {
+    /**
+     * @generated from field: muster.v1.SignalStep signal = 5;
+     */
+    value: SignalStep;
+    case: "signal";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * @generated from message muster.v1.NewStep
+ */
+export type NewStepJson = {
+  /**
+   * @generated from field: string name = 1;
+   */
+  name?: string;
+
+  /**
+   * @generated from field: muster.v1.TimerStep timer = 2;
+   */
+  timer?: TimerStepJson;
+
+  /**
+   * @generated from field: muster.v1.EventStep event = 3;
+   */
+  event?: EventStepJson;
+
+  /**
+   * @generated from field: muster.v1.ChildStep child = 4;
+   */
+  child?: ChildStepJson;
+
+  /**
+   * @generated from field: muster.v1.SignalStep signal = 5;
+   */
+  signal?: SignalStepJson;
+};
+
+/**
+ * Describes the message muster.v1.NewStep.
+ * Use `create(NewStepSchema)` to create a new message.
+ */
+export const NewStepSchema: GenMessage<NewStep, {jsonType: NewStepJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 29);
+
+/**
+ * @generated from message muster.v1.TimerStep
+ */
+export type TimerStep = Message<"muster.v1.TimerStep"> & {
+  /**
+   * @generated from field: google.protobuf.Duration delay = 1;
+   */
+  delay?: Duration | undefined;
+
+  /**
+   * @generated from field: google.protobuf.Timestamp at = 2;
+   */
+  at?: Timestamp | undefined;
+};
+
+/**
+ * @generated from message muster.v1.TimerStep
+ */
+export type TimerStepJson = {
+  /**
+   * @generated from field: google.protobuf.Duration delay = 1;
+   */
+  delay?: DurationJson;
+
+  /**
+   * @generated from field: google.protobuf.Timestamp at = 2;
+   */
+  at?: TimestampJson;
+};
+
+/**
+ * Describes the message muster.v1.TimerStep.
+ * Use `create(TimerStepSchema)` to create a new message.
+ */
+export const TimerStepSchema: GenMessage<TimerStep, {jsonType: TimerStepJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 30);
+
+/**
+ * @generated from message muster.v1.EventStep
+ */
+export type EventStep = Message<"muster.v1.EventStep"> & {
+  /**
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * @generated from field: string key = 2;
+   */
+  key: string;
+
+  /**
+   * @generated from field: google.protobuf.Duration timeout = 3;
+   */
+  timeout?: Duration | undefined;
+
+  /**
+   * @generated from field: bool only_new = 4;
+   */
+  onlyNew: boolean;
+};
+
+/**
+ * @generated from message muster.v1.EventStep
+ */
+export type EventStepJson = {
+  /**
+   * @generated from field: string name = 1;
+   */
+  name?: string;
+
+  /**
+   * @generated from field: string key = 2;
+   */
+  key?: string;
+
+  /**
+   * @generated from field: google.protobuf.Duration timeout = 3;
+   */
+  timeout?: DurationJson;
+
+  /**
+   * @generated from field: bool only_new = 4;
+   */
+  onlyNew?: boolean;
+};
+
+/**
+ * Describes the message muster.v1.EventStep.
+ * Use `create(EventStepSchema)` to create a new message.
+ */
+export const EventStepSchema: GenMessage<EventStep, {jsonType: EventStepJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 31);
+
+/**
+ * @generated from message muster.v1.ChildStep
+ */
+export type ChildStep = Message<"muster.v1.ChildStep"> & {
+  /**
+   * @generated from field: muster.v1.JobSpec job = 1;
+   */
+  job?: JobSpec | undefined;
+
+  /**
+   * @generated from field: bool detach = 2;
+   */
+  detach: boolean;
+};
+
+/**
+ * @generated from message muster.v1.ChildStep
+ */
+export type ChildStepJson = {
+  /**
+   * @generated from field: muster.v1.JobSpec job = 1;
+   */
+  job?: JobSpecJson;
+
+  /**
+   * @generated from field: bool detach = 2;
+   */
+  detach?: boolean;
+};
+
+/**
+ * Describes the message muster.v1.ChildStep.
+ * Use `create(ChildStepSchema)` to create a new message.
+ */
+export const ChildStepSchema: GenMessage<ChildStep, {jsonType: ChildStepJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 32);
+
+/**
+ * @generated from message muster.v1.SignalStep
+ */
+export type SignalStep = Message<"muster.v1.SignalStep"> & {
+  /**
+   * @generated from field: uint32 number = 1;
+   */
+  number: number;
+
+  /**
+   * @generated from field: google.protobuf.Duration timeout = 2;
+   */
+  timeout?: Duration | undefined;
+};
+
+/**
+ * @generated from message muster.v1.SignalStep
+ */
+export type SignalStepJson = {
+  /**
+   * @generated from field: uint32 number = 1;
+   */
+  number?: number;
+
+  /**
+   * @generated from field: google.protobuf.Duration timeout = 2;
+   */
+  timeout?: DurationJson;
+};
+
+/**
+ * Describes the message muster.v1.SignalStep.
+ * Use `create(SignalStepSchema)` to create a new message.
+ */
+export const SignalStepSchema: GenMessage<SignalStep, {jsonType: SignalStepJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 33);
+
+/**
+ * @generated from message muster.v1.OpenStepsResponse
+ */
+export type OpenStepsResponse = Message<"muster.v1.OpenStepsResponse"> & {
+  /**
+   * @generated from field: repeated muster.v1.StepRecord steps = 1;
+   */
+  steps: StepRecord[];
+};
+
+/**
+ * @generated from message muster.v1.OpenStepsResponse
+ */
+export type OpenStepsResponseJson = {
+  /**
+   * @generated from field: repeated muster.v1.StepRecord steps = 1;
+   */
+  steps?: StepRecordJson[];
+};
+
+/**
+ * Describes the message muster.v1.OpenStepsResponse.
+ * Use `create(OpenStepsResponseSchema)` to create a new message.
+ */
+export const OpenStepsResponseSchema: GenMessage<OpenStepsResponse, {jsonType: OpenStepsResponseJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 34);
 
 /**
  * @generated from message muster.v1.ConfirmStartRequest
@@ -1676,7 +2082,7 @@ export type ConfirmStartRequestJson = {
  * Use `create(ConfirmStartRequestSchema)` to create a new message.
  */
 export const ConfirmStartRequestSchema: GenMessage<ConfirmStartRequest, {jsonType: ConfirmStartRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 27);
+  messageDesc(file_muster_v1_workers, 35);
 
 /**
  * @generated from message muster.v1.ConfirmStartResponse
@@ -1703,7 +2109,7 @@ export type ConfirmStartResponseJson = {
  * Use `create(ConfirmStartResponseSchema)` to create a new message.
  */
 export const ConfirmStartResponseSchema: GenMessage<ConfirmStartResponse, {jsonType: ConfirmStartResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 28);
+  messageDesc(file_muster_v1_workers, 36);
 
 /**
  * @generated from message muster.v1.ListWorkersRequest
@@ -1730,7 +2136,7 @@ export type ListWorkersRequestJson = {
  * Use `create(ListWorkersRequestSchema)` to create a new message.
  */
 export const ListWorkersRequestSchema: GenMessage<ListWorkersRequest, {jsonType: ListWorkersRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 29);
+  messageDesc(file_muster_v1_workers, 37);
 
 /**
  * @generated from message muster.v1.ListWorkersResponse
@@ -1767,7 +2173,7 @@ export type ListWorkersResponseJson = {
  * Use `create(ListWorkersResponseSchema)` to create a new message.
  */
 export const ListWorkersResponseSchema: GenMessage<ListWorkersResponse, {jsonType: ListWorkersResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 30);
+  messageDesc(file_muster_v1_workers, 38);
 
 /**
  * @generated from message muster.v1.WorkerInfo
@@ -1934,7 +2340,7 @@ export type WorkerInfoJson = {
  * Use `create(WorkerInfoSchema)` to create a new message.
  */
 export const WorkerInfoSchema: GenMessage<WorkerInfo, {jsonType: WorkerInfoJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 31);
+  messageDesc(file_muster_v1_workers, 39);
 
 /**
  * @generated from message muster.v1.GetWorkerRequest
@@ -1971,7 +2377,7 @@ export type GetWorkerRequestJson = {
  * Use `create(GetWorkerRequestSchema)` to create a new message.
  */
 export const GetWorkerRequestSchema: GenMessage<GetWorkerRequest, {jsonType: GetWorkerRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 32);
+  messageDesc(file_muster_v1_workers, 40);
 
 /**
  * @generated from message muster.v1.GetWorkerResponse
@@ -2038,7 +2444,7 @@ export type GetWorkerResponseJson = {
  * Use `create(GetWorkerResponseSchema)` to create a new message.
  */
 export const GetWorkerResponseSchema: GenMessage<GetWorkerResponse, {jsonType: GetWorkerResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 33);
+  messageDesc(file_muster_v1_workers, 41);
 
 /**
  * @generated from message muster.v1.WorkerAttempt
@@ -2085,7 +2491,7 @@ export type WorkerAttemptJson = {
  * Use `create(WorkerAttemptSchema)` to create a new message.
  */
 export const WorkerAttemptSchema: GenMessage<WorkerAttempt, {jsonType: WorkerAttemptJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 34);
+  messageDesc(file_muster_v1_workers, 42);
 
 /**
  * @generated from message muster.v1.DrainWorkerRequest
@@ -2112,7 +2518,7 @@ export type DrainWorkerRequestJson = {
  * Use `create(DrainWorkerRequestSchema)` to create a new message.
  */
 export const DrainWorkerRequestSchema: GenMessage<DrainWorkerRequest, {jsonType: DrainWorkerRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 35);
+  messageDesc(file_muster_v1_workers, 43);
 
 /**
  * @generated from message muster.v1.DrainWorkerResponse
@@ -2139,7 +2545,7 @@ export type DrainWorkerResponseJson = {
  * Use `create(DrainWorkerResponseSchema)` to create a new message.
  */
 export const DrainWorkerResponseSchema: GenMessage<DrainWorkerResponse, {jsonType: DrainWorkerResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 36);
+  messageDesc(file_muster_v1_workers, 44);
 
 /**
  * @generated from enum muster.v1.Isolation
@@ -2215,6 +2621,14 @@ export const WorkerService: GenService<{
     methodKind: "unary";
     input: typeof KeepStepRequestSchema;
     output: typeof KeepStepResponseSchema;
+  },
+  /**
+   * @generated from rpc muster.v1.WorkerService.OpenSteps
+   */
+  openSteps: {
+    methodKind: "unary";
+    input: typeof OpenStepsRequestSchema;
+    output: typeof OpenStepsResponseSchema;
   },
   /**
    * @generated from rpc muster.v1.WorkerService.ConfirmStart
