@@ -1,8 +1,15 @@
 export type { BatchHandle, BatchInfo, BatchOptions } from "./client/batches.js";
 export { BulkEnqueueError, type BulkOptions } from "./client/enqueue.js";
 export type { EventRule, Events, PublishedEvent, PublishOptions } from "./client/events.js";
-export { type EnqueuedJob, JobFailedError, type JobHandle } from "./client/handle.js";
-export type { AttemptInfo, JobFailure, JobInfo, JobOrigin, JobState, Progress } from "./client/info.js";
+export {
+  type EnqueuedJob,
+  JobFailedError,
+  type JobHandle,
+  type RedriveOptions,
+  type SentSignal,
+  type SignalOptions,
+} from "./client/handle.js";
+export type { AttemptInfo, JobFailure, JobInfo, JobOrigin, JobState, Progress, StepInfo } from "./client/info.js";
 export {
   type AnyJob,
   defineJob,
@@ -32,9 +39,20 @@ export type { Jsonified } from "./core/json-type.js";
 export { Keyring } from "./core/keyring.js";
 export { Muster, type MusterOptions } from "./muster.js";
 export type { TlsOptions } from "./net/settings.js";
-export type { Handler, JobContext, Middleware, ParentResult, ReceivedEvent } from "./worker/context.js";
+export type { Handler, JobContext, Middleware, ParentResult } from "./worker/context.js";
 export type { GroupedJob, GroupHandler, GroupOptions } from "./worker/group.js";
 export type { StopReason, WorkerStats } from "./worker/messages.js";
 export type { HandleOptions, Logger, RunOptions, WorkerOptions } from "./worker/options.js";
 export { JobStopped, Permanent, Retry, Snooze, Throttled } from "./worker/outcome.js";
+export type {
+  ChildOptions,
+  ChildWait,
+  ExpectOptions,
+  ReceivedEvent,
+  ReceiveOptions,
+  StepOptions,
+  Wait,
+  Winner,
+} from "./worker/steps/api.js";
+export { ChildFailed, StepFailed, StepMismatch } from "./worker/steps/errors.js";
 export type { Worker } from "./worker/worker.js";

@@ -119,7 +119,7 @@ describe("worker", { concurrency: 4 }, () => {
   });
 
   test("an invalid payload or result fails only that job, permanently", async (t) => {
-    const results = { large: "x".repeat(70_000), bigint: 1n, number: 1, fine: "fine" };
+    const results = { large: "x".repeat(270_000), bigint: 1n, number: 1, fine: "fine" };
     const job = defineJob("invalid", { input: z.object({ result: z.string() }), output: z.string() });
     void run(
       t,
@@ -134,7 +134,7 @@ describe("worker", { concurrency: 4 }, () => {
         raw({ data: btoa("not a zstd frame at all"), encoding: "ENCODING_ZSTD" }),
         /^InvalidPayload: input: cannot be decompressed/,
       ],
-      [finish(job, { result: "large" }), /^ResultTooLarge: The result has 70002 bytes; the limit is 65536$/],
+      [finish(job, { result: "large" }), /^ResultTooLarge: The result has 270002 bytes; the limit is 262144$/],
       [finish(job, { result: "bigint" }), /^Encode: result: cannot be serialised/],
       [finish(job, { result: "number" }), /^Encode: result: .*expected string/],
     ];

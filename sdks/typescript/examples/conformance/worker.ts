@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type JobContext, type JobStopped, Permanent, Retry, Snooze, Throttled } from "muster-jobs";
+import { durable, runScript } from "./durable.js";
 import { emit, muster, noop, setting, stringify } from "./shared.js";
 
 interface Instruction {
@@ -104,5 +105,6 @@ export default function createWorker() {
       healthAddress: process.env.CONFORMANCE_HEALTH,
     })
     .handle(noop, () => {}, { versions: [1, 2] })
+    .handle(durable, runScript, { isolate: setting("ISOLATE") === 1 })
     .handleAny(handle, { isolate: setting("ISOLATE") === 1 });
 }

@@ -1,6 +1,8 @@
 import type { StandardSchemaV1 } from "@standard-schema/spec";
 import * as check from "../core/check.js";
-import { MusterError, NotDoneError } from "../core/errors.js";
+import { signalOwner, toPayload } from "../core/codec.js";
+import { MusterError, NEEDS_UPGRADE, needsUpgrade, NotDoneError, RequestError } from "../core/errors.js";
+import { newId } from "../core/id.js";
 import { validate } from "../core/json.js";
 import { SECOND } from "../core/time.js";
 import { type EnqueuedJson, type JobJson, JobService } from "../gen/muster/v1/jobs_pb.js";
@@ -13,6 +15,34 @@ import { createWatchToken, type WatchToken, type WatchTokenOptions } from "./wat
 
 const LONG_POLL = 20 * SECOND;
 
+export interface SignalOptions {
+  /** Sending the same id to the job again has no effect. Default: a new id. */
+  id?: string;
+}
+
+export interface SentSignal {
+  id: string;
+  /** The job that received the signal. It is a new job if this one has been redriven. */
+  jobId: string;
+  /** The signal's number among the job's signals of that name, from 1. */
+  number: number;
+  /** Whether the signal was sent before, possibly by a retry of this call. */
+  existed: boolean;
+}
+
+export interface RedriveOptions {
+  /** The name of a step. The new job runs this step and all later ones again. */
+  fromStep?: string;
+  /** A UUID for the new job. Default: one that is derived from this job's id, so that a job is redriven only once. */
+  id?: string;
+}
+
+function explainUpgrade(error: unknown): never {
+  if (!(error instanceof RequestError && needsUpgrade(error))) throw error;
+  const message = `${NEEDS_UPGRADE} (${error.message.slice(error.reason.length + 2)})`;
+  throw new NotDoneError({ ...error, message }, error.id);
+}
+
 /** The job whose result was requested is dead, cancelled or expired. */
 export class JobFailedError extends MusterError {
   override name = "JobFailedError";
@@ -23,7 +53,7 @@ export class JobFailedError extends MusterError {
 }
 
 /** Python stores `None` as an empty result, so an empty result is `null` for a schema that rejects `undefined`. */
-async function validateResult(schema: StandardSchemaV1 | undefined, result: unknown): Promise<unknown> {
+export async function validateResult(schema: StandardSchemaV1 | undefined, result: unknown): Promise<unknown> {
   try {
     return await validate("result", schema, result);
   } catch (error) {
@@ -81,6 +111,33 @@ export class JobHandle<Result = unknown> {
   async cancel(options: CancelOptions = {}): Promise<JobState> {
     const { state } = await this.#scope.call(JobService.method.cancelJob, { id: this.id, grace: graceOf(options) });
     return jobState(state) ?? "cancelled";
+  }
+
+  /** Sends a signal that the handler reads with `receive`. It is stored even if the handler is not waiting yet. */
+  async signal(name: string, payload?: unknown, options: SignalOptions = {}): Promise<SentSignal> {
+    const { codec, tenant = "default" } = this.#scope;
+    const id = check.text("id", check.options("options", options, ["id"]).id ?? newId(), 256, 1);
+    const request = {
+      id: this.id,
+      name: check.text("name", name, 128, 1),
+      signalId: id,
+      payload: codec.sealPayload(signalOwner(tenant, name), id, toPayload("payload", payload)),
+    };
+    const sent = await this.#scope.call(JobService.method.signalJob, request, { id }).catch(explainUpgrade);
+    return { id, jobId: sent.jobId ?? this.id, number: sent.signalNumber ?? 0, existed: sent.existed ?? false };
+  }
+
+  /** Continues this dead, cancelled or expired job as a new job with its steps. It requires the right to operate. */
+  async redrive(options: RedriveOptions = {}): Promise<EnqueuedJob<Result>> {
+    check.options("options", options, ["fromStep", "id"]);
+    const request = {
+      id: this.id,
+      newId: check.optional(check.uuid, "id", options.id),
+      // The JSON API rejects unknown fields, so an older node cannot ignore this one.
+      fromStep: check.optional(check.text, "fromStep", options.fromStep, 128, 1),
+    };
+    const { job = {} } = await this.#scope.call(JobService.method.redriveJob, request).catch(explainUpgrade);
+    return new EnqueuedJob(this.#scope, job, this.#output);
   }
 
   /** Runs this finished job again as a new job, and returns that job. It requires the right to operate. */

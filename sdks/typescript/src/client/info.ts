@@ -1,11 +1,11 @@
 // Converts the API's JSON to the types that users see.
 
-import { type Codec, fromPayload } from "../core/codec.js";
+import { type Codec, eventOwner, fromPayload, signalOwner } from "../core/codec.js";
 import { decodeJsonOrBytes } from "../core/json.js";
 import type { Owner } from "../core/keyring.js";
 import { replayOf } from "../core/metadata.js";
 import { fromBase64 } from "../core/text.js";
-import type { JobJson } from "../gen/muster/v1/jobs_pb.js";
+import type { JobJson, PayloadJson, StepRecordJson } from "../gen/muster/v1/jobs_pb.js";
 import type { Priority } from "./options.js";
 
 export type JobState =
@@ -51,8 +51,31 @@ export interface AttemptInfo {
     | "graceOver"
     | "workerLeft"
     | undefined;
+  /** Whether the handler suspended the job to wait for steps. `end` is then `snoozed`. */
+  suspended: boolean;
   error: JobFailure | undefined;
   log: { at: Date | undefined; text: string }[];
+}
+
+/** A step or signal of a job. */
+export interface StepInfo {
+  name: string;
+  type: "function" | "timer" | "event" | "child" | "signal";
+  state: "pending" | "succeeded" | "failed" | "timedOut";
+  /** For a signal, its number among the job's signals of that name, from 1. */
+  signalNumber: number | undefined;
+  /** Whether the job's most recent suspension waits or waited for this step. */
+  awaited: boolean;
+  openedAt: Date | undefined;
+  completedAt: Date | undefined;
+  /** When the timer completes or the wait times out. */
+  until: Date | undefined;
+  /** The result of the function or child, or the payload of the event or signal. Undefined once the job has succeeded. */
+  value: unknown;
+  error: JobFailure | undefined;
+  event: { name: string; key: string } | undefined;
+  /** `state` is undefined until the child has finished. */
+  child: { id: string; kind: string; state: JobState | undefined; detached: boolean } | undefined;
 }
 
 /** A snapshot of a job. */
@@ -75,8 +98,14 @@ export interface JobInfo {
   maxAttempts: number;
   crashes: number;
   history: AttemptInfo[];
-  /** Names of the completed steps. Empty once the job has succeeded. */
+  /** Names of the function steps that succeeded. Empty once the job has succeeded. */
   steps: string[];
+  /** All steps and signals, in the order in which they were recorded. */
+  timeline: StepInfo[];
+  /** Whether the job is blocked because its handler is waiting for steps. */
+  suspended: boolean;
+  /** The number of times that the handler has suspended the job. */
+  suspensions: number;
   metadata: Record<string, string>;
   tags: string[];
   cancelRequested: boolean;
@@ -90,6 +119,8 @@ export interface JobInfo {
   /** The id of the original job, if this job is a replay. */
   replayOf: string | undefined;
   parent: string | undefined;
+  /** The step of `parent` that started this job. */
+  parentStep: string | undefined;
   batch: string | undefined;
   workflow: string | undefined;
   schedule: string | undefined;
@@ -122,17 +153,35 @@ function ownerOf(job: JobJson): Owner {
   return { tenant: job.tenant ?? "", kind: job.kind ?? "" };
 }
 
+function openResult(
+  codec: Codec,
+  owner: Owner,
+  { result, resultJson }: Pick<JobJson, "result" | "resultJson">,
+): unknown {
+  return resultJson === undefined ? decodeJsonOrBytes(codec.openResult(owner, fromBase64(result))) : resultJson;
+}
+
+function openPayload(codec: Codec, owner: Owner, field: string, stored: PayloadJson = {}, event?: string): unknown {
+  const { json, data, contentType = "", encoding } = stored;
+  if (json !== undefined) return json;
+  const payload = { data: fromBase64(data), contentType, compressed: encoding === "ENCODING_ZSTD" };
+  return fromPayload(field, codec.openPayload(owner, payload, event));
+}
+
 export function resultOf(codec: Codec, job: JobJson): unknown {
-  return job.resultJson === undefined
-    ? decodeJsonOrBytes(codec.openResult(ownerOf(job), fromBase64(job.result)))
-    : job.resultJson;
+  return openResult(codec, ownerOf(job), job);
 }
 
 export function inputOf(codec: Codec, job: JobJson): unknown {
-  const { json, data, contentType = "", encoding } = job.payload ?? {};
-  if (json !== undefined) return json;
-  const payload = { data: fromBase64(data), contentType, compressed: encoding === "ENCODING_ZSTD" };
-  return fromPayload("input", codec.openPayload(ownerOf(job), payload, job.metadata?.["muster-event"]));
+  return openPayload(codec, ownerOf(job), "input", job.payload, job.metadata?.["muster-event"]);
+}
+
+/** The result of a step's child job, or the payload of its event or signal. */
+export function stepValue(codec: Codec, tenant: string, record: StepRecordJson): unknown {
+  const { type, name = "", event = "", childKind = "" } = record;
+  if (type === "STEP_TYPE_CHILD") return openResult(codec, { tenant, kind: childKind }, record);
+  const owner = type === "STEP_TYPE_SIGNAL" ? signalOwner(tenant, name) : eventOwner(tenant, event);
+  return openPayload(codec, owner, "payload", record.payload);
 }
 
 function ifReadable(read: () => unknown): unknown {
@@ -141,6 +190,35 @@ function ifReadable(read: () => unknown): unknown {
   } catch {
     return undefined;
   }
+}
+
+function timelineOf(codec: Codec, job: JobJson): StepInfo[] {
+  const owner = ownerOf(job);
+  const results = new Map(job.steps?.map(({ name, result }) => [name, result]));
+  return (job.timeline ?? []).map((record) => {
+    const { name = "", event, childId, childKind = owner.kind } = record;
+    const value = (): unknown =>
+      record.type === "STEP_TYPE_FUNCTION"
+        ? openResult(codec, owner, { result: results.get(name) })
+        : stepValue(codec, owner.tenant, record);
+    return {
+      name,
+      type: enumName<StepInfo["type"]>("STEP_TYPE_", record.type) ?? "function",
+      state: enumName<StepInfo["state"]>("STEP_STATE_", record.state) ?? "pending",
+      signalNumber: record.signalNumber,
+      awaited: record.awaited ?? false,
+      openedAt: date(record.openedAt),
+      completedAt: date(record.completedAt),
+      until: date(record.until),
+      value: job.state === "JOB_STATE_SUCCEEDED" ? undefined : ifReadable(value),
+      error: failure(codec, { ...owner, kind: childKind }, record.error),
+      event: event === undefined ? undefined : { name: event, key: record.eventKey ?? "" },
+      child:
+        childId === undefined
+          ? undefined
+          : { id: childId, kind: childKind, state: jobState(record.childState), detached: record.detached ?? false },
+    };
+  });
 }
 
 export function jobInfo(codec: Codec, job: JobJson): JobInfo {
@@ -173,6 +251,7 @@ export function jobInfo(codec: Codec, job: JobJson): JobInfo {
       startedAt: date(attempt.startedAt),
       endedAt: date(attempt.endedAt),
       end: enumName<NonNullable<AttemptInfo["end"]>>("ATTEMPT_END_", attempt.end),
+      suspended: attempt.suspended ?? false,
       error: failure(codec, owner, attempt.error),
       log: (attempt.log?.lines ?? []).map((line) => ({
         at: date(line.at),
@@ -180,6 +259,9 @@ export function jobInfo(codec: Codec, job: JobJson): JobInfo {
       })),
     })),
     steps: (job.steps ?? []).map((step) => step.name ?? ""),
+    timeline: timelineOf(codec, job),
+    suspended: job.suspended ?? false,
+    suspensions: job.suspensions ?? 0,
     metadata: job.metadata ?? {},
     tags: job.tags ?? [],
     cancelRequested: job.cancelAsked ?? false,
@@ -191,6 +273,7 @@ export function jobInfo(codec: Codec, job: JobJson): JobInfo {
     enqueuedBy: job.enqueuedBy,
     replayOf: replayOf(job.metadata ?? {}),
     parent: job.parent,
+    parentStep: job.parentStep,
     batch: job.batch,
     workflow: job.workflow,
     schedule: job.schedule,

@@ -26,6 +26,11 @@ export function eventOwner(tenant: string, event: string): Owner {
   return { tenant, kind: `event:${event}` };
 }
 
+/** A signal's payload is encrypted like that of an event with a name that no event can have. */
+export function signalOwner(tenant: string, signal: string): Owner {
+  return eventOwner(tenant, `signal:${signal}`);
+}
+
 function checkSize(field: string, payload: Payload, max: number): Payload {
   if (payload.data.length <= max) return payload;
   const when = payload.compressed ? " after compression" : "";

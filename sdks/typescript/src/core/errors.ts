@@ -73,6 +73,14 @@ export class WaitTimeoutError extends MusterError {
   override name = "WaitTimeoutError";
 }
 
+export const NEEDS_UPGRADE = "Durable functions need release 0.4 on every node and `muster cluster upgrade`";
+
+/** Whether the node does not know the call or one of its fields, or the cluster's feature level is too low for it. */
+export function needsUpgrade(error: unknown): boolean {
+  if (!(error instanceof RequestError)) return false;
+  return error.code === "unimplemented" || error.reason === "REQUEST_UNREADABLE" || error.field === "level";
+}
+
 export function messageOf(error: unknown): string {
   // In the sandbox of Jest, errors from Node.js itself are not instances of the global Error.
   return error instanceof Error || types.isNativeError(error) ? error.message : String(error);

@@ -85,7 +85,13 @@ function queueOf(spec: JobSpecJson): string {
   return spec.queue ?? "default";
 }
 
-/** Starts the producer span for jobs of one queue. Its parent is the active span, or else the context in `inherited`. */
+/** The context of the active span, or else the context in `inherited`. */
+function parentOf(api: Api, inherited: Carrier | undefined): OpenTelemetry.Context {
+  const active = api.context.active();
+  return inherited && !api.trace.getSpan(active) ? extract(api, inherited) : active;
+}
+
+/** Starts the producer span for jobs of one queue. */
 function startSend(api: Api, specs: JobSpecJson[], { inherited, event }: SendOptions): OpenTelemetry.Span {
   const [first = {}] = specs;
   const [operation, destination] = event === undefined ? ["send", queueOf(first)] : ["publish", event];
@@ -94,10 +100,8 @@ function startSend(api: Api, specs: JobSpecJson[], { inherited, event }: SendOpt
     ...(specs.length === 1 ? { "messaging.message.id": first.id } : { "messaging.batch.message_count": specs.length }),
     "muster.job.kind": specs.every(({ kind }) => kind === first.kind) ? first.kind : undefined,
   };
-  const active = api.context.active();
-  const parent = inherited && !api.trace.getSpan(active) ? extract(api, inherited) : active;
   const options = { kind: api.SpanKind.PRODUCER, attributes };
-  return api.trace.getTracer(TRACER).startSpan(`${operation} ${destination}`, options, parent);
+  return api.trace.getTracer(TRACER).startSpan(`${operation} ${destination}`, options, parentOf(api, inherited));
 }
 
 function fail(api: Api, span: OpenTelemetry.Span, type: string, message: string | undefined): void {
@@ -149,6 +153,23 @@ export function traceChild(spec: JobSpecJson, inherited: Carrier): Carrier {
   const span = startSend(api, [spec], { inherited });
   span.end();
   return carrierOf(span);
+}
+
+/** Records a completed wait of a durable function, with the cluster's times. */
+export function traceWait(
+  job: Pick<TracedAttempt, "id" | "kind" | "metadata">,
+  { type, name, start, end }: { type: string; name: string; start: Date | undefined; end: Date | undefined },
+): void {
+  const api = openTelemetry();
+  if (!api) return;
+  const attributes = {
+    "messaging.message.id": job.id,
+    "muster.job.kind": job.kind,
+    "muster.step.name": name,
+    "muster.step.type": type,
+  };
+  const options = { startTime: start, attributes };
+  api.trace.getTracer(TRACER).startSpan(`${type} ${name}`, options, parentOf(api, job.metadata)).end(end);
 }
 
 export interface TracedAttempt {

@@ -9,6 +9,8 @@ export interface CallOptions {
   /** Milliseconds for which the node may hold the request before it responds. */
   hold?: number;
   signal?: AbortSignal;
+  /** Do not retry if a quota, the memory or the disks are full. */
+  failIfFull?: boolean;
 }
 
 export type Request<M extends DescMethod> = MessageJsonType<M["input"]>;

@@ -99,6 +99,9 @@ export class Http {
       try {
         return await this.attempt(method, body, retries.timeLeft, options, requestId);
       } catch (error) {
+        const { details } = error as Failure;
+        if (options.failIfFull && details.code === "resource_exhausted" && details.reason !== "OVERLOADED")
+          throw retries.error(details);
         await this.#waitForRetry(retries, error as Failure, options.signal);
       }
     }

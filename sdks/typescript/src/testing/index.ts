@@ -9,10 +9,11 @@ import { MusterError } from "../core/errors.js";
 import { Muster, type MusterOptions } from "../muster.js";
 import type { Handler } from "../worker/context.js";
 import type { Worker } from "../worker/worker.js";
-import { MemoryBackend, PLAIN, type RecordedJob } from "./memory.js";
+import { MemoryBackend, PLAIN, type RecordedJob, type StoredJob } from "./memory.js";
 import { type AttemptOptions, type JobRun, runAttempt } from "./run.js";
 
 export type { AttemptOptions, JobRun, RecordedJob };
+export type { StartedChild } from "./timeline.js";
 export {
   type DrainOptions,
   type Fault,
@@ -38,6 +39,7 @@ function matches(actual: unknown, expected: unknown): boolean {
 /** A client that records jobs instead of sending them. It validates inputs and options like the real one. */
 export class TestMuster extends Muster {
   readonly #memory: MemoryBackend;
+  readonly #runs = new WeakMap<StoredJob, Promise<JobRun>>();
 
   constructor(options: Pick<MusterOptions, "tenant" | "middleware"> = {}) {
     const memory = new MemoryBackend();
@@ -69,16 +71,23 @@ export class TestMuster extends Muster {
     this.#memory.jobs.clear();
   }
 
-  /** Runs each recorded job once, in order, including the jobs that they enqueue. A job that does not succeed is dead. */
+  /**
+   * Runs each recorded job once, in order, including the jobs that they enqueue. A job that does not succeed is dead.
+   * A durable handler runs to its end: its children run when it waits for them, and its timers complete at once.
+   */
   async drain<State>(worker: Worker<State>): Promise<JobRun[]> {
     const runs: JobRun[] = [];
-    // A Map's iterator also visits the entries that are added meanwhile.
-    for (const stored of this.#memory.jobs.values()) {
-      if (stored.started) continue;
-      if (runs.length === RUNS_MAX)
+    let count = 0;
+    const run = async (stored: StoredJob): Promise<unknown> => {
+      if (stored.started) return this.#runs.get(stored);
+      if (count++ === RUNS_MAX)
         throw new MusterError(`Stopped after ${RUNS_MAX} jobs; handlers may be enqueueing each other without end`);
-      runs.push(await runAttempt(worker, this.#memory, stored));
-    }
+      const running = runAttempt(worker, this.#memory, stored, {}, run);
+      this.#runs.set(stored, running);
+      return runs.push(await running);
+    };
+    // A Map's iterator also visits the entries that are added meanwhile.
+    for (const stored of this.#memory.jobs.values()) if (!stored.started) await run(stored);
     return runs;
   }
 
@@ -115,6 +124,7 @@ export interface TestJobOptions<State> extends AttemptOptions {
 
 /**
  * Runs one attempt of a job and returns what it did. It does not throw if the handler does.
+ * A durable handler is replayed after each suspension until it ends; the call throws if it would wait forever.
  * Pass a worker instead of a handler to include its middleware and state.
  */
 export async function testJob<Input, Parsed, Output, State = undefined>(
@@ -129,6 +139,10 @@ export async function testJob<Input, Parsed, Output, State = undefined>(
     "checkpoint",
     "parents",
     "event",
+    "signals",
+    "events",
+    "childResults",
+    "childFailures",
     "signal",
     "state",
     "enqueue",
@@ -143,6 +157,7 @@ export async function testJob<Input, Parsed, Output, State = undefined>(
   await builder.pending;
   const stored = memory.add(spec);
   const run = (await runAttempt(worker, memory, stored, options)) as JobRun<Output>;
-  const others = [...memory.jobs.values()].slice(1).map(({ recorded }) => recorded);
-  return { ...run, batchJobs: others.slice(0, others.length - run.children.length) };
+  const known = new Set([run, ...run.children, ...run.started].map(({ id }) => id));
+  const recorded = [...memory.jobs.values()].map((other) => other.recorded);
+  return { ...run, batchJobs: recorded.filter(({ id }) => !known.has(id)) };
 }

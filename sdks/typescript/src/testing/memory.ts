@@ -4,8 +4,14 @@ import type { EnqueueOptions } from "../client/job.js";
 import { Codec } from "../core/codec.js";
 import { MusterError, NotDoneError } from "../core/errors.js";
 import { newId } from "../core/id.js";
-import type { EnqueuedJson, JobJson, JobSpecJson } from "../gen/muster/v1/jobs_pb.js";
-import type { KeepStepRequestJson } from "../gen/muster/v1/workers_pb.js";
+import type {
+  EnqueuedJson,
+  JobJson,
+  JobSpecJson,
+  SignalJobRequestJson,
+  StepRecordJson,
+} from "../gen/muster/v1/jobs_pb.js";
+import type { KeepStepRequestJson, NewStepJson, OpenStepsRequestJson } from "../gen/muster/v1/workers_pb.js";
 import type { Backend, Request, Response } from "../net/backend.js";
 import { isFinished } from "../net/cluster.js";
 
@@ -25,6 +31,13 @@ export interface StoredJob {
   recorded: RecordedJob;
   job: JobJson;
   started: boolean;
+  signals: SignalJobRequestJson[];
+}
+
+/** Receives the steps of a running job. */
+export interface StepStore {
+  keep(request: KeepStepRequestJson): void;
+  open(steps: NewStepJson[]): StepRecordJson[];
 }
 
 /** Stores jobs in memory. It honours ids and idempotency keys, and ignores all scheduling options. */
@@ -32,8 +45,8 @@ export class MemoryBackend implements Backend {
   readonly jobs = new Map<string, StoredJob>();
   /** Runs after jobs were enqueued and before the call returns. */
   afterEnqueue: () => Promise<unknown> = async () => {};
-  /** Receives the steps of running jobs, by job id. */
-  readonly onStep = new Map<string, (name: string, base64: string | undefined) => unknown>();
+  /** By the id of the running job. */
+  readonly stepStores = new Map<string, StepStore>();
   readonly #options = new WeakMap<JobSpecJson, EnqueueOptions>();
 
   described(spec: JobSpecJson, options: object): void {
@@ -50,10 +63,19 @@ export class MemoryBackend implements Backend {
     const stored = {
       job,
       started: false,
+      signals: [],
       recorded: { id, kind, input: inputOf(PLAIN, job), options: this.#options.get(spec) ?? {} },
     };
     this.jobs.set(id, stored);
     return stored;
+  }
+
+  /** Cancels a job unless it has started. */
+  cancel(id: string): void {
+    const stored = this.jobs.get(id);
+    if (!stored || stored.started) return;
+    stored.job.state = "JOB_STATE_CANCELLED";
+    stored.started = true;
   }
 
   async enqueue(spec: JobSpecJson): Promise<EnqueuedJson> {
@@ -73,21 +95,21 @@ export class MemoryBackend implements Backend {
       id = "",
       jobs = [],
       jobId = "",
-      step,
-    } = request as { id?: string; jobs?: JobSpecJson[] } & KeepStepRequestJson;
+      steps = [],
+    } = request as { id?: string; jobs?: JobSpecJson[] } & OpenStepsRequestJson;
     const responses: Record<string, () => object> = {
       GetJob: () => ({ job: this.#find(id).job }),
       WaitJob: () => ({ job: this.#find(id).job }),
       CancelJob: () => {
-        const stored = this.#find(id);
-        if (!stored.started) stored.job.state = "JOB_STATE_CANCELLED";
-        stored.started = true;
-        return { state: stored.job.state };
+        this.cancel(id);
+        return { state: this.#find(id).job.state };
       },
+      SignalJob: () => this.#signal(request as SignalJobRequestJson),
       KeepStep: () => {
-        this.onStep.get(jobId)?.(step?.name ?? "", step?.result);
+        this.stepStores.get(jobId)?.keep(request as KeepStepRequestJson);
         return {};
       },
+      OpenSteps: () => ({ steps: this.stepStores.get(jobId)?.open(steps) }),
       ExtendBatch: () => ({ jobs: jobs.map((spec) => this.add(spec).job) }),
     };
     const respond = responses[method.name];
@@ -114,6 +136,19 @@ export class MemoryBackend implements Backend {
     });
     await this.afterEnqueue();
     return results;
+  }
+
+  #signal(request: SignalJobRequestJson): object {
+    const { job, signals } = this.#find(request.id ?? "");
+    const known = signals.find(({ signalId }) => signalId === request.signalId);
+    if (!known && isFinished(job)) {
+      const message = `Job ${job.id} has finished, and accepts no signals`;
+      throw new NotDoneError({ code: "failed_precondition", reason: "JOB_FINISHED", message });
+    }
+    if (!known) signals.push(request);
+    const signal = known ?? request;
+    const signalNumber = signals.filter(({ name }) => name === signal.name).indexOf(signal) + 1;
+    return { jobId: job.id, signalNumber, existed: known !== undefined };
   }
 
   #find(id: string): StoredJob {

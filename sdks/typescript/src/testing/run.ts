@@ -1,4 +1,4 @@
-// Runs one attempt with the worker's own code, against an in-memory backend.
+// Runs one attempt with the worker's own code, against an in-memory backend, and resumes it after each suspension.
 
 import { fromJson } from "@bufbuild/protobuf";
 import type { JobState, Progress } from "../client/info.js";
@@ -9,15 +9,16 @@ import { newId } from "../core/id.js";
 import { decodeJson, encodeJson } from "../core/json.js";
 import { fromBase64, NO_BYTES, toBase64 } from "../core/text.js";
 import { now } from "../core/time.js";
-import type { JobJson } from "../gen/muster/v1/jobs_pb.js";
+import type { JobJson, StepRecordJson } from "../gen/muster/v1/jobs_pb.js";
 import { type LeasedJob, LeasedJobSchema } from "../gen/muster/v1/workers_pb.js";
 import type { Host } from "../worker/attempt.js";
 import { fromStart, toStart } from "../worker/start.js";
 import type { Worker } from "../worker/worker.js";
 import { type MemoryBackend, PLAIN, type RecordedJob, type StoredJob } from "./memory.js";
+import { type StartedChild, Timeline, type WaitOutcomes } from "./timeline.js";
 
 /** Values for the handler's context. */
-export interface AttemptOptions {
+export interface AttemptOptions extends WaitOutcomes {
   /** Default: 1. */
   attempt?: number;
   /** Results of steps that earlier attempts completed, by name. */
@@ -49,20 +50,25 @@ export interface JobRun<Output = unknown> {
   checkpoint: unknown;
   /** Jobs from `onSuccess`. Empty unless the attempt succeeded. */
   children: RecordedJob[];
+  /** Jobs from `start` and `call`. */
+  started: StartedChild[];
+  /** The number of times that the handler was suspended and replayed. */
+  suspensions: number;
 }
 
-function toLease(job: JobJson, options: AttemptOptions): LeasedJob {
+function toLease(job: JobJson, options: AttemptOptions, run: JobRun, timeline: StepRecordJson[]): LeasedJob {
   const base64 = (field: string, value: unknown): string => toBase64(encodeJson(field, value));
   const { event } = options;
   const attempt = check.integer("attempt", options.attempt ?? 1, 1, 1000);
   const lease = {
     ...job,
-    attempt,
-    fence: String(attempt),
+    timeline,
+    attempt: run.suspensions > 0 ? 1 : attempt,
+    fence: String(attempt + run.suspensions),
     maxAttempts: job.maxAttempts ?? 20,
     limitKeys: job.limitKeys?.map(({ key }) => key),
-    checkpoint: base64("checkpoint", options.checkpoint),
-    steps: Object.entries(options.steps ?? {}).map(([name, result]) => ({
+    checkpoint: base64("checkpoint", run.checkpoint),
+    steps: Object.entries(run.steps).map(([name, result]) => ({
       name,
       result: base64(`steps.${name}`, result),
     })),
@@ -81,13 +87,16 @@ function toLease(job: JobJson, options: AttemptOptions): LeasedJob {
   return fromJson(LeasedJobSchema, JSON.parse(JSON.stringify(lease)), { ignoreUnknownFields: true });
 }
 
+/** `runChild` runs a child job that the handler waits for. */
 export async function runAttempt<State>(
   worker: Worker<State>,
   memory: MemoryBackend,
   stored: StoredJob,
   options: AttemptOptions = {},
+  runChild?: (child: StoredJob) => Promise<unknown>,
 ): Promise<JobRun> {
   const { job, recorded } = stored;
+  const timeline = new Timeline(memory, stored, options, runChild);
   const run: JobRun = {
     id: recorded.id,
     kind: recorded.kind,
@@ -99,27 +108,48 @@ export async function runAttempt<State>(
     steps: { ...options.steps },
     checkpoint: options.checkpoint,
     children: [],
+    started: timeline.started,
+    suspensions: 0,
   };
   const host: Host = {
     poll() {},
+    warn: (message) => process.emitWarning(message),
     note(_, { progress, checkpoint, lines = [] }) {
       if (progress) run.progress.push(progress);
       if (checkpoint) run.checkpoint = decodeJson("checkpoint", checkpoint);
       run.logs.push(...lines);
     },
   };
-  memory.onStep.set(recorded.id, (name, result) => (run.steps[name] = decodeJson("result", fromBase64(result))));
+  memory.stepStores.set(recorded.id, {
+    keep({ step: { name = "", result } = {}, error }) {
+      if (error) timeline.recordError(name, error);
+      else run.steps[name] = decodeJson("result", fromBase64(result));
+    },
+    open: (steps) => timeline.open(steps),
+  });
   const runner = worker.runner(new Scope(memory, PLAIN, worker.scope.middleware, job.tenant));
   const timeout = check.milliseconds("timeout", recorded.options.timeout ?? "10m");
-  const attempt = runner.create(fromStart(toStart(toLease(job, options), now() + timeout, 0)), host);
+  const create = () =>
+    runner.create(fromStart(toStart(toLease(job, options, run, timeline.records), now() + timeout, 0)), host);
+  let attempt = create();
+  let outcome;
   const cancel = (): void => attempt.stop("cancel");
-  if (options.signal?.aborted) cancel();
   options.signal?.addEventListener("abort", cancel);
   stored.started = true;
   job.state = "JOB_STATE_RUNNING";
-  const outcome = await runner.run(attempt);
-  options.signal?.removeEventListener("abort", cancel);
-  memory.onStep.delete(recorded.id);
+  try {
+    for (; ; attempt = create()) {
+      if (options.signal?.aborted) cancel();
+      outcome = await runner.run(attempt);
+      if (outcome.type !== "suspended" || attempt.stopped) break;
+      run.suspensions++;
+      await timeline.resume(outcome);
+    }
+  } finally {
+    options.signal?.removeEventListener("abort", cancel);
+    memory.stepStores.delete(recorded.id);
+    timeline.finish();
+  }
 
   job.attempts = attempt.attempt;
   run.error = attempt.thrown;
@@ -130,7 +160,7 @@ export async function runAttempt<State>(
     );
     job.result = toBase64(outcome.result ?? NO_BYTES);
     job.state = "JOB_STATE_SUCCEEDED";
-  } else if (attempt.stopped || outcome.type === "unstarted") {
+  } else if (attempt.stopped || outcome.type === "unstarted" || outcome.type === "suspended") {
     run.outcome = "cancelled";
     job.state = "JOB_STATE_CANCELLED";
   } else {

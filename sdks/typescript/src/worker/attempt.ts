@@ -5,22 +5,25 @@ import type { AnyJob, EnqueueOptions, JobRequest } from "../client/job.js";
 import type { Scope } from "../client/scope.js";
 import * as check from "../core/check.js";
 import { eventOwner, fromPayload } from "../core/codec.js";
-import { DecryptionError, InvalidArgumentError, messageOf, RequestError } from "../core/errors.js";
-import { decodeJson, decodeJsonOrBytes, encodeJson, validate } from "../core/json.js";
+import { DecryptionError, InvalidArgumentError } from "../core/errors.js";
+import { decodeJson, decodeJsonOrBytes, validate } from "../core/json.js";
 import { isDebug, replayOf } from "../core/metadata.js";
-import { toBase64, truncate } from "../core/text.js";
+import { truncate } from "../core/text.js";
 import { now } from "../core/time.js";
 import { traceProcess, traceSend } from "../core/tracing.js";
 import { BatchService } from "../gen/muster/v1/batches_pb.js";
 import { JobState as WireState } from "../gen/muster/v1/jobs_pb.js";
-import { WorkerService } from "../gen/muster/v1/workers_pb.js";
 import { Children } from "./children.js";
-import type { Handler, JobContext, Middleware, ParentResult, ReceivedEvent } from "./context.js";
+import type { Handler, JobContext, Middleware, ParentResult } from "./context.js";
+import { Layers } from "./layers.js";
 import type { Note, Outcome, StopReason } from "./messages.js";
 import { failureOutcome, JobStopped, Permanent, Retry, sealFailure, workerError } from "./outcome.js";
 import { payloadOf, type StartedJob } from "./start.js";
+import type { DurableCalls, ReceivedEvent, StepOptions } from "./steps/api.js";
+import { Steps } from "./steps/steps.js";
+import { Waits } from "./steps/waits.js";
+import { CHECKPOINT_LIMIT, encodeValue, RESULT_LIMIT, sealValue } from "./values.js";
 
-const RESULT_BYTES_MAX = 64 << 10;
 const LINE_BYTES_MAX = 4 << 10;
 /** The cluster keeps 16 KiB of an attempt's log and charges 16 bytes per line, so earlier lines would be dropped anyway. */
 const LINES_MAX = 1024;
@@ -38,6 +41,8 @@ export interface Host {
   note(fence: bigint, note: Note): void;
   /** Delivers pending stop requests without returning to the event loop. */
   poll(): void;
+  /** Writes to the worker's own log. */
+  warn(message: string): void;
 }
 
 /** One run of a handler. It is also the context that the handler receives. */
@@ -45,10 +50,12 @@ export class Attempt<State> implements JobContext<State> {
   readonly #job: StartedJob;
   readonly #scope: Scope;
   readonly #host: Host;
+  readonly #layers = new Layers();
   #controller: AbortController | undefined;
   #stopped: JobStopped | undefined;
   #finished = false;
-  #stepNames: Set<string> | undefined;
+  #steps: Steps | undefined;
+  #waits: Waits | undefined;
   #children: Children | undefined;
   #parents: Record<string, ParentResult> | undefined;
 
@@ -70,6 +77,8 @@ export class Attempt<State> implements JobContext<State> {
   /** The error that ended the attempt. */
   thrown: unknown;
   started = false;
+  /** Whether a group handler runs the job. */
+  grouped = false;
 
   constructor(
     job: StartedJob,
@@ -103,6 +112,10 @@ export class Attempt<State> implements JobContext<State> {
 
   get stopped(): boolean {
     return this.#stopped !== undefined;
+  }
+
+  get suspended(): boolean {
+    return this.#steps?.branches.interruption?.suspension !== undefined;
   }
 
   /** Created on demand, because an AbortController costs more than the rest of a short attempt. */
@@ -168,6 +181,8 @@ export class Attempt<State> implements JobContext<State> {
   };
 
   readonly log = (...values: unknown[]): void => {
+    // An earlier run of the handler has logged these lines.
+    if (this.#job.timeline && this.#useSteps().journal.replaying) return this.heartbeat();
     const lines = format(...values)
       .replace(/\r?\n$/, "")
       .split(/\r?\n/)
@@ -180,7 +195,8 @@ export class Attempt<State> implements JobContext<State> {
   };
 
   readonly checkpoint = (value: unknown): void => {
-    this.#note({ checkpoint: this.#seal("checkpoint", this.#encode("checkpoint", value), "CheckpointTooLarge") });
+    const plain = encodeValue("checkpoint", value);
+    this.#note({ checkpoint: sealValue(this.#scope.codec, this, "checkpoint", plain, CHECKPOINT_LIMIT) });
   };
 
   readonly resume = <T>(): T | undefined => {
@@ -194,45 +210,66 @@ export class Attempt<State> implements JobContext<State> {
     }
   };
 
-  readonly step = async <T>(name: string, run: () => T | Promise<T>): Promise<T> => {
-    const names = (this.#stepNames ??= new Set());
-    try {
-      check.callable("run", run);
-      if (names.has(check.text("step", name, 128, 1)))
-        check.invalid("step", name, "a name that this attempt has not used");
-    } catch (error) {
-      throw workerError(Permanent, "StepNotKept", error);
-    }
-    names.add(name);
-    try {
-      const completed = this.#job.steps.find((step) => step.name === name);
-      return (completed ? this.#readStep(name, completed.result) : await this.#runStep(name, run)) as T;
-    } catch (error) {
-      // The handler may catch the error and try the step again.
-      names.delete(name);
-      throw error;
-    }
-  };
+  readonly step = <T>(name: string, run: () => T | Promise<T>, options?: StepOptions): Promise<T> =>
+    this.#useSteps().run(name, run, options) as Promise<T>;
+
+  // These are getters, so that a job that does not wait creates none of the functions.
+  get sleepFor(): DurableCalls["sleepFor"] {
+    return this.#useWaits().sleepFor as DurableCalls["sleepFor"];
+  }
+
+  get sleepUntil(): DurableCalls["sleepUntil"] {
+    return this.#useWaits().sleepUntil as DurableCalls["sleepUntil"];
+  }
+
+  get timer(): DurableCalls["timer"] {
+    return this.#useWaits().timer as DurableCalls["timer"];
+  }
+
+  get waitFor(): DurableCalls["waitFor"] {
+    return this.#useWaits().waitFor as DurableCalls["waitFor"];
+  }
+
+  get expect(): DurableCalls["expect"] {
+    return this.#useWaits().waitFor as DurableCalls["expect"];
+  }
+
+  get receive(): DurableCalls["receive"] {
+    return this.#useWaits().receive as DurableCalls["receive"];
+  }
+
+  get call(): DurableCalls["call"] {
+    return this.#useWaits().call as DurableCalls["call"];
+  }
+
+  get start(): DurableCalls["start"] {
+    return this.#useWaits().call as DurableCalls["start"];
+  }
+
+  get gather(): DurableCalls["gather"] {
+    return this.#useWaits().gather as DurableCalls["gather"];
+  }
+
+  get race(): DurableCalls["race"] {
+    return this.#useWaits().race as DurableCalls["race"];
+  }
 
   readonly onSuccess = (job: AnyJob, input: unknown, options: EnqueueOptions = {}): void => {
+    if (this.#steps?.branches.interruption) return;
     if (this.#finished) throw new InvalidArgumentError("onSuccess", "was called after the handler returned");
     (this.#children ??= new Children(this.#scope, this.metadata)).add({ job, input, options });
   };
 
-  readonly extendBatch = async (requests: readonly JobRequest[]): Promise<void> => {
-    const jobs = await buildAll(this.#scope, requests, CALL_JOBS_MAX);
-    if (jobs.length === 0) return;
-    const request = { jobId: this.id, fence: String(this.fence), jobs };
-    await traceSend(jobs, () => this.#scope.call(BatchService.method.extendBatch, request), {
-      request,
-      inherited: this.metadata,
-    });
+  readonly extendBatch = (requests: readonly JobRequest[]): Promise<void> => {
+    const { branches } = this.#useSteps();
+    return branches.interruption ? branches.block() : branches.track(() => this.#extendBatch(requests));
   };
 
   stop(reason: StopReason): void {
     // A lost lease overrides the other reasons, because nothing that the handler does afterwards is recorded.
     if (!this.#stopped || reason === "leaseLost") this.#stopped = new JobStopped(reason);
     this.#controller?.abort(this.#stopped);
+    if (reason === "leaseLost") this.#steps?.leaseLost(this.#stopped);
   }
 
   /** The outcome of this attempt if its process exits with this error. */
@@ -265,26 +302,45 @@ export class Attempt<State> implements JobContext<State> {
           "NoHandler",
           `No handler is registered for kind ${this.kind}, version ${this.version}`,
         );
-      const next = async (index: number): Promise<unknown> => {
-        const layer = middleware[index];
-        if (layer) return layer(this, () => next(index + 1));
-        const input = this.#input(registration.job);
-        return registration.handler((input instanceof Promise ? await input : input) as never, this);
-      };
-      const output = await next(0);
+      let output: unknown;
+      try {
+        output = await this.#enter(0, registration, middleware);
+      } catch (error) {
+        await this.#steps?.close(false);
+        if (!this.suspended) throw error;
+      }
+      if (this.#steps) await this.#steps.close(true);
       this.#finished = true;
-      const plain = this.#encode("result", output);
+      const suspension = this.#steps?.branches.interruption?.suspension;
+      if (suspension) return { type: "suspended", ...suspension };
+      const plain = encodeValue("result", output);
       const schema = registration.job?.output;
       if (schema) await this.#require("Encode", async () => validate("result", schema, decodeJson("result", plain)));
       const added = this.#children;
       const children = added && (await this.#require("ChildRefused", () => added.finish()));
-      const result = plain.length > 0 ? this.#seal("result", plain, "ResultTooLarge") : undefined;
+      const result = plain.length > 0 ? sealValue(this.#scope.codec, this, "result", plain, RESULT_LIMIT) : undefined;
       return { type: "succeeded", result, children };
     } catch (error) {
       this.#finished = true;
       this.thrown = error;
-      return failureOutcome(error, this.#scope.codec, this);
+      return failureOutcome(error, this.#scope.codec, this, this.#steps?.failedSteps(error));
     }
+  }
+
+  /** Runs the middleware at `index` and everything inside it. */
+  #enter(index: number, registration: Registration<State>, middleware: readonly Middleware<State>[]): Promise<unknown> {
+    return this.#layers.enter(async () => {
+      if (this.#steps?.branches.interruption) return this.#steps.branches.block();
+      const layer = middleware[index];
+      if (layer) return layer(this, () => this.#enter(index + 1, registration, middleware));
+      try {
+        const input = this.#input(registration.job);
+        return await registration.handler((input instanceof Promise ? await input : input) as never, this);
+      } finally {
+        // A branch that the handler has left behind must not suspend the job while the middleware finishes.
+        this.#steps?.branches.discardWaiters();
+      }
+    });
   }
 
   async #require<T>(errorClass: string, condition: () => Promise<T>): Promise<T> {
@@ -314,55 +370,39 @@ export class Attempt<State> implements JobContext<State> {
     if (!this.#finished) this.#host.note(this.fence, note);
   }
 
-  #encode(field: string, value: unknown): Uint8Array {
-    try {
-      return encodeJson(field, value);
-    } catch (error) {
-      throw workerError(Permanent, "Encode", error);
-    }
+  #useSteps(): Steps {
+    return (this.#steps ??= new Steps({
+      job: this.#job,
+      scope: this.#scope,
+      lostLease: () => {
+        this.#host.poll();
+        return this.#stopped?.reason === "leaseLost" ? this.#stopped : undefined;
+      },
+      isStopped: () => this.stopped,
+      isGrouped: () => this.grouped,
+      ended: ({ error }) => this.#layers.release(error),
+      calledLate: ({ error }) => {
+        // The caller may be middleware, which then cannot return by itself.
+        if (this.#layers.release(error) || error) return;
+        this.#host.warn(
+          `Job ${this.id} (${this.kind}) made a step call after it was suspended, so the call was ignored. ` +
+            "One branch of its handler awaited other work while another branch waited; move that work into a step",
+        );
+      },
+    }));
   }
 
-  #seal(subject: string, plain: Uint8Array, errorClass: string): Uint8Array {
-    const sealed = this.#scope.codec.sealResult(this, this.id, plain);
-    if (sealed.length <= RESULT_BYTES_MAX) return sealed;
-    throw workerError(
-      Permanent,
-      errorClass,
-      `The ${subject} has ${sealed.length} bytes; the limit is ${RESULT_BYTES_MAX}`,
-    );
+  #useWaits(): Waits {
+    return (this.#waits ??= new Waits(this.#useSteps()));
   }
 
-  #readStep(name: string, stored: Uint8Array): unknown {
-    try {
-      return decodeJson("result", this.#scope.codec.openResult(this, stored));
-    } catch (error) {
-      const message = `The result of step "${name}" cannot be read: ${messageOf(error)}`;
-      throw error instanceof DecryptionError
-        ? workerError(Retry, "StepEncrypted", message)
-        : workerError(Permanent, "StepUnreadable", message);
-    }
-  }
-
-  async #runStep(name: string, run: () => unknown): Promise<unknown> {
-    this.#host.poll();
-    if (this.#stopped?.reason === "leaseLost") throw this.#stopped;
-    const plain = this.#encode(`step "${name}"`, await run());
-    const result = toBase64(this.#seal(`result of step "${name}"`, plain, "StepNotKept"));
-    try {
-      await this.#scope.call(WorkerService.method.keepStep, {
-        jobId: this.id,
-        fence: String(this.fence),
-        step: { name, result },
-      });
-    } catch (error) {
-      // The cluster would reject the step's name or size again, each time after the step has run.
-      const permanent = error instanceof RequestError && error.code === "invalid_argument" && error.field !== "level";
-      throw workerError(
-        permanent ? Permanent : Retry,
-        "StepNotKept",
-        `Step "${name}" could not be stored: ${messageOf(error)}`,
-      );
-    }
-    return decodeJson("result", plain);
+  async #extendBatch(requests: readonly JobRequest[]): Promise<void> {
+    const jobs = await buildAll(this.#scope, requests, CALL_JOBS_MAX);
+    if (jobs.length === 0) return;
+    const request = { jobId: this.id, fence: String(this.fence), jobs };
+    await traceSend(jobs, () => this.#scope.call(BatchService.method.extendBatch, request), {
+      request,
+      inherited: this.metadata,
+    });
   }
 }

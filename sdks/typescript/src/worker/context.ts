@@ -1,6 +1,7 @@
 import type { JobFailure, JobState } from "../client/info.js";
 import type { EnqueueOptions, JobDefinition, JobRequest } from "../client/job.js";
 import type { IfJsonChanges, Jsonified } from "../core/json-type.js";
+import type { DurableCalls, ReceivedEvent, StepOptions } from "./steps/api.js";
 
 /** How a dependency of a workflow job finished. */
 export interface ParentResult {
@@ -13,21 +14,15 @@ export interface ParentResult {
   omitted: boolean;
 }
 
-export interface ReceivedEvent {
-  id: string;
-  name: string;
-  payload: unknown;
-}
-
 /** The running attempt of a job. Its members can be destructured. */
-export interface JobContext<State = undefined> {
+export interface JobContext<State = undefined> extends DurableCalls {
   readonly id: string;
   readonly tenant: string;
   readonly queue: string;
   readonly kind: string;
   /** The schema version of the payload. */
   readonly version: number;
-  /** The number of this attempt, from 1. */
+  /** The number of this attempt, from 1. It starts at 1 again after each suspension. */
   readonly attempt: number;
   readonly maxAttempts: number;
   /** The fencing token, which is greater than that of every earlier attempt. */
@@ -50,6 +45,8 @@ export interface JobContext<State = undefined> {
   readonly state: State;
   /** Aborts with a `JobStopped` when the job is cancelled, its lease is lost or the worker must stop. */
   readonly signal: AbortSignal;
+  /** Whether the job has been suspended. Middleware can test it after `next()` has returned. */
+  readonly suspended: boolean;
 
   /** Throws if the job should stop. Unlike `signal`, it also works in code that blocks the event loop. */
   readonly throwIfStopped: () => void;
@@ -60,8 +57,8 @@ export interface JobContext<State = undefined> {
    * The result passes through JSON, also on the first run, so a `Date` is returned as a string.
    */
   readonly step: {
-    <T>(name: IfJsonChanges<T, string>, run: () => T | Promise<T>): Promise<Jsonified<T>>;
-    <T>(name: string, run: () => T | Promise<T>): Promise<T>;
+    <T>(name: IfJsonChanges<T, string>, run: () => T | Promise<T>, options?: StepOptions): Promise<Jsonified<T>>;
+    <T>(name: string, run: () => T | Promise<T>, options?: StepOptions): Promise<T>;
   };
   /** Stores a JSON value of up to 64 KiB for the next attempt. It is sent within a second. */
   readonly checkpoint: (value: unknown) => void;
@@ -89,5 +86,8 @@ export type Handler<Input = unknown, Output = unknown, State = undefined> = (
   job: JobContext<State>,
 ) => Output | Promise<Output>;
 
-/** Wraps every attempt. `next` validates the payload, runs the handler and returns its result. */
+/**
+ * Wraps every attempt. `next` validates the payload, runs the handler and returns its result.
+ * If the job is suspended, `next` returns `undefined`, and the middleware cannot change that outcome.
+ */
 export type Middleware<State = undefined> = (job: JobContext<State>, next: () => Promise<unknown>) => unknown;

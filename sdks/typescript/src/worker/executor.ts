@@ -88,6 +88,10 @@ export class Executor<State> implements Host {
     this.#send({ type: "note", fence, note });
   }
 
+  warn(message: string): void {
+    this.logger.warn(message);
+  }
+
   poll(): void {
     for (let received; (received = receiveMessageOnPort(this.#port));) {
       if (this.#deferred.push(received.message) === 1) setImmediate(() => this.#process());

@@ -66,7 +66,9 @@ export function grouping<Input, Output, State>(
   const openGroups = new WeakMap<Host, Map<string, Group>>();
   return (input, context) =>
     new Promise((succeed, fail) => {
-      const { host, tenant } = context as Attempt<State>;
+      const attempt = context as Attempt<State>;
+      const { host, tenant } = attempt;
+      attempt.grouped = true;
       const open = openGroups.get(host) ?? new Map<string, Group>();
       const close = (): void => {
         open.delete(tenant);

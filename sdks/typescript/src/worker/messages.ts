@@ -6,12 +6,21 @@ import type { ErrorDetails } from "../core/errors.js";
 import type { JobSpecJson } from "../gen/muster/v1/jobs_pb.js";
 import type { Settings } from "../net/settings.js";
 import type { Start } from "./start.js";
+import type { Suspension } from "./steps/branches.js";
 
 export type StopReason = "cancel" | "leaseLost" | "shutdown";
 
 /** Counts of acknowledged outcomes, lost leases and reconnections. */
 export type WorkerStats = Record<
-  "succeeded" | "failed" | "snoozed" | "throttled" | "cancelled" | "preempted" | "leasesLost" | "reconnects",
+  | "succeeded"
+  | "failed"
+  | "suspended"
+  | "snoozed"
+  | "throttled"
+  | "cancelled"
+  | "preempted"
+  | "leasesLost"
+  | "reconnects",
   number
 >;
 
@@ -57,7 +66,8 @@ export interface ThreadData {
 /** How an attempt ended. Its data is already encrypted, and times are in milliseconds. */
 export type Outcome =
   | { type: "succeeded"; result?: Uint8Array; children?: JobSpecJson[] }
-  | { type: "failed"; error: JobFailure; permanent: boolean; after?: number; crashed?: boolean }
+  | { type: "failed"; error: JobFailure; permanent: boolean; after?: number; crashed?: boolean; failedSteps?: string[] }
+  | ({ type: "suspended" } & Suspension)
   | { type: "snoozed"; error: JobFailure; after: number }
   | { type: "throttled"; error: JobFailure; after: number; key: string }
   | { type: "unstarted" };

@@ -120,7 +120,12 @@ export function sealFailure(error: JobFailure, codec: Codec, job: Owner): JobFai
   };
 }
 
-export function failureOutcome(thrown: unknown, codec: Codec, job: Owner & { limitKeys: string[] }): Outcome {
+export function failureOutcome(
+  thrown: unknown,
+  codec: Codec,
+  job: Owner & { limitKeys: string[] },
+  failedSteps?: string[],
+): Outcome {
   const error = sealFailure(describe(thrown), codec, job);
   if (thrown instanceof Snooze) return { type: "snoozed", error, after: thrown.after };
   if (thrown instanceof Throttled) {
@@ -131,5 +136,6 @@ export function failureOutcome(thrown: unknown, codec: Codec, job: Owner & { lim
     error,
     permanent: thrown instanceof Permanent,
     after: thrown instanceof Retry ? thrown.after : undefined,
+    failedSteps,
   };
 }

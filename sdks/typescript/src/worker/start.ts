@@ -1,8 +1,9 @@
 // The part of a leased job that a handler needs. It travels as an array, which takes half as long to copy as an object.
 
+import { toJson } from "@bufbuild/protobuf";
 import type { Payload } from "../core/codec.js";
 import { NO_BYTES } from "../core/text.js";
-import { Encoding, type Payload as WirePayload } from "../gen/muster/v1/jobs_pb.js";
+import { Encoding, type Payload as WirePayload, StepRecordSchema } from "../gen/muster/v1/jobs_pb.js";
 import type { LeasedJob } from "../gen/muster/v1/workers_pb.js";
 
 export type Start = ReturnType<typeof toStart>;
@@ -19,11 +20,13 @@ export function payloadOf(payload: WirePayload | undefined): Payload {
 /** `deadline` is on the monotonic clock. The job may start only if the `Gate` accepts its `ticket`. */
 export function toStart(job: LeasedJob, deadline: number, ticket: number) {
   const { data, contentType, compressed } = payloadOf(job.payload);
+  // The handler's thread receives further records through the JSON API, so it uses that form for all of them.
+  const timeline = job.timeline.length > 0 ? job.timeline.map((record) => toJson(StepRecordSchema, record)) : undefined;
   // prettier-ignore
   return [
     ticket, deadline, data, contentType, compressed,
     job.id, job.tenant, job.queue, job.kind, job.schemaVersion, job.attempt, job.maxAttempts, job.fence, job.metadata,
-    job.limitKeys, job.orderingKey, job.sequence, job.batch, job.checkpoint, job.steps, job.parents, job.event,
+    job.limitKeys, job.orderingKey, job.sequence, job.batch, job.checkpoint, job.steps, job.parents, job.event, timeline,
   ] as const;
 }
 
@@ -32,12 +35,12 @@ export function fromStart(start: Start) {
   const [
     ticket, deadline, data, contentType, compressed,
     id, tenant, queue, kind, schemaVersion, attempt, maxAttempts, fence, metadata,
-    limitKeys, orderingKey, sequence, batch, checkpoint, steps, parents, event,
+    limitKeys, orderingKey, sequence, batch, checkpoint, steps, parents, event, timeline,
   ] = start;
   // prettier-ignore
   return {
     ticket, deadline, payload: { data, contentType, compressed },
     id, tenant, queue, kind, schemaVersion, attempt, maxAttempts, fence, metadata,
-    limitKeys, orderingKey, sequence, batch, checkpoint, steps, parents, event,
+    limitKeys, orderingKey, sequence, batch, checkpoint, steps, parents, event, timeline,
   };
 }

@@ -45,6 +45,7 @@ export class Pool {
   readonly stats: WorkerStats = {
     succeeded: 0,
     failed: 0,
+    suspended: 0,
     snoozed: 0,
     throttled: 0,
     cancelled: 0,

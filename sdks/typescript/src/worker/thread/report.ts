@@ -13,6 +13,8 @@ export interface Report {
 const OVERHEAD = 256;
 /** The class, message and details of an error. */
 const ERROR_BYTES = 21 << 10;
+/** The name and number of a step. */
+const STEP_BYTES = 144;
 
 /** A result is always reported as a success. An error after a stop request is reported as that stop. */
 export function toReport(outcome: Outcome, stop: StopReason | undefined): Report {
@@ -25,6 +27,10 @@ export function toReport(outcome: Outcome, stop: StopReason | undefined): Report
     return { outcome: { case: "succeeded", value: { result: outcome.result, children } }, bytes };
   }
   if (stop === "cancel") return { outcome: { case: "cancelled", value: {} }, bytes: OVERHEAD };
+  if (outcome.type === "suspended") {
+    const { steps, count } = outcome;
+    return { outcome: { case: "suspended", value: { steps, count } }, bytes: OVERHEAD + steps.length * STEP_BYTES };
+  }
   if (stop !== undefined || outcome.type === "unstarted")
     return { outcome: { case: "preempted", value: {} }, bytes: OVERHEAD };
   const { error } = outcome;
@@ -34,9 +40,15 @@ export function toReport(outcome: Outcome, stop: StopReason | undefined): Report
       return {
         outcome: {
           case: "failed",
-          value: { error, notRetryable: outcome.permanent, retryAfter: after, crashed: outcome.crashed },
+          value: {
+            error,
+            notRetryable: outcome.permanent,
+            retryAfter: after,
+            crashed: outcome.crashed,
+            failedSteps: outcome.failedSteps,
+          },
         },
-        bytes: ERROR_BYTES,
+        bytes: ERROR_BYTES + (outcome.failedSteps?.length ?? 0) * STEP_BYTES,
       };
     case "snoozed":
       return { outcome: { case: "snoozed", value: { error, delay: after } }, bytes: ERROR_BYTES };

@@ -1,0 +1,163 @@
+// The waits of one job in a unit test. They open as pending, and complete only when the job is suspended on them.
+
+import { enumName } from "../client/info.js";
+import * as check from "../core/check.js";
+import { toPayload } from "../core/codec.js";
+import { MusterError, NotDoneError } from "../core/errors.js";
+import { newId } from "../core/id.js";
+import { encodeJson } from "../core/json.js";
+import { toBase64 } from "../core/text.js";
+import type { JobErrorJson, JobJson, PayloadJson, StepRecordJson } from "../gen/muster/v1/jobs_pb.js";
+import type { NewStepJson } from "../gen/muster/v1/workers_pb.js";
+import { parseDuration } from "../net/http.js";
+import { describe } from "../worker/outcome.js";
+import type { Suspension } from "../worker/steps/branches.js";
+import { isCompleted, keyOf } from "../worker/steps/journal.js";
+import { type MemoryBackend, PLAIN, type RecordedJob, type StoredJob } from "./memory.js";
+
+/** The cluster's limit, which also ends a handler that waits in an endless loop. */
+const WAITS_MAX = 1000;
+
+/** The outcomes of a durable handler's waits. */
+export interface WaitOutcomes {
+  /** The payloads of the signals of each name, in order. */
+  signals?: Record<string, readonly unknown[]>;
+  /** The payloads of events, by the name of the step that waits for them. */
+  events?: Record<string, unknown>;
+  /** The results of child jobs, by step name. */
+  childResults?: Record<string, unknown>;
+  /** The errors with which child jobs become dead, by step name. */
+  childFailures?: Record<string, Error | string>;
+}
+
+/** A child job that a step started. */
+export interface StartedChild extends RecordedJob {
+  step: string;
+  detached: boolean;
+}
+
+function message(field: string, value: unknown): StepRecordJson {
+  const payload: PayloadJson = PLAIN.sealPayload({ tenant: "", kind: "" }, "", toPayload(field, value));
+  return { state: "STEP_STATE_SUCCEEDED", messageId: newId(), payload };
+}
+
+function childOutcome({ state, result, error }: JobJson): StepRecordJson {
+  if (state === "JOB_STATE_SUCCEEDED") return { state: "STEP_STATE_SUCCEEDED", childState: state, result };
+  const cause = error ?? { class: "cancelled", message: "the job was cancelled" };
+  return { state: "STEP_STATE_FAILED", childState: state, error: cause };
+}
+
+export class Timeline {
+  readonly started: StartedChild[] = [];
+  readonly #records = new Map<string, StepRecordJson>();
+  #position = 0;
+  /** Advances to the end of each timer and timeout that completes. */
+  #clock = Date.now();
+
+  /** With `runChild`, children run instead of taking their outcomes from `supplied`. */
+  constructor(
+    private readonly memory: MemoryBackend,
+    private readonly parent: StoredJob,
+    private readonly supplied: WaitOutcomes,
+    private readonly runChild?: (child: StoredJob) => Promise<unknown>,
+  ) {
+    for (const field of ["signals", "events", "childResults", "childFailures"] as const)
+      check.optional(check.object, field, supplied[field]);
+    for (const [name, list] of Object.entries(supplied.signals ?? {})) check.list(`signals.${name}`, list, WAITS_MAX);
+  }
+
+  get records(): StepRecordJson[] {
+    return [...this.#records.values()];
+  }
+
+  recordError(name: string, error: JobErrorJson): void {
+    const record: StepRecordJson = { name, type: "STEP_TYPE_FUNCTION", state: "STEP_STATE_FAILED", error };
+    this.#records.set(keyOf(record), { ...record, position: ++this.#position });
+  }
+
+  open(steps: NewStepJson[]): StepRecordJson[] {
+    if (this.#records.size + steps.length > WAITS_MAX) {
+      const problem = `a job can have at most ${WAITS_MAX} steps; continue in a new job`;
+      throw new NotDoneError({ code: "invalid_argument", reason: "OUT_OF_RANGE", message: problem });
+    }
+    return steps.map((step) => {
+      const record: StepRecordJson = { name: step.name, state: "STEP_STATE_PENDING", ...this.#source(step) };
+      this.#records.set(keyOf(record), record);
+      return { ...record };
+    });
+  }
+
+  /** Completes enough steps to resume the job: first those with an outcome, and then the earliest timers and timeouts. */
+  async resume({ steps, count }: Suspension): Promise<void> {
+    const awaited = steps.flatMap((id) => this.#records.get(keyOf(id)) ?? []);
+    for (const record of this.#records.values()) record.awaited = false;
+    for (const record of awaited) record.awaited = true;
+    let remaining = count;
+    const complete = (record: StepRecordJson, outcome: StepRecordJson): void => {
+      Object.assign(record, outcome, { position: ++this.#position });
+      remaining--;
+    };
+    for (const record of awaited) {
+      const outcome = remaining > 0 && (await this.#outcome(record));
+      if (outcome) complete(record, outcome);
+    }
+    const end = (record: StepRecordJson): number => Date.parse(record.until ?? "");
+    const timed = awaited.filter((record) => record.until && !isCompleted(record)).toSorted((a, b) => end(a) - end(b));
+    for (const record of timed.slice(0, remaining)) {
+      this.#clock = Math.max(this.#clock, end(record));
+      complete(record, { state: record.type === "STEP_TYPE_TIMER" ? "STEP_STATE_SUCCEEDED" : "STEP_STATE_TIMED_OUT" });
+    }
+    if (remaining > 0) throw this.#stalled(awaited.filter((record) => !isCompleted(record)));
+  }
+
+  /** Cancels the children that have not run and are not detached. */
+  finish(): void {
+    for (const { id, detached } of this.started) if (!detached) this.memory.cancel(id);
+  }
+
+  #source({ name = "", timer, event, signal, child }: NewStepJson): StepRecordJson {
+    const after = (duration: string | undefined): string | undefined =>
+      duration && new Date(this.#clock + (parseDuration(duration) ?? 0)).toISOString();
+    if (timer) return { type: "STEP_TYPE_TIMER", until: timer.at ?? after(timer.delay) };
+    if (event) return { type: "STEP_TYPE_EVENT", event: event.name, eventKey: event.key, until: after(event.timeout) };
+    if (signal) return { type: "STEP_TYPE_SIGNAL", signalNumber: signal.number, until: after(signal.timeout) };
+    const { job: spec = {}, detach: detached = false } = child ?? {};
+    const { job, recorded } = this.memory.add(Object.assign(spec, { tenant: this.parent.job.tenant }));
+    Object.assign(job, { parent: this.parent.job.id, parentStep: name });
+    this.started.push({ ...recorded, step: name, detached });
+    return { type: "STEP_TYPE_CHILD", childId: recorded.id, childKind: recorded.kind, detached };
+  }
+
+  async #outcome({ name = "", type, signalNumber = 0, childId = "" }: StepRecordJson): Promise<StepRecordJson | false> {
+    const { signals = {}, events = {}, childResults = {}, childFailures = {} } = this.supplied;
+    if (type === "STEP_TYPE_EVENT") return Object.hasOwn(events, name) && message(`events.${name}`, events[name]);
+    if (type === "STEP_TYPE_SIGNAL") {
+      const payloads = (Object.hasOwn(signals, name) && signals[name]) || [];
+      if (signalNumber <= payloads.length) return message(`signals.${name}`, payloads[signalNumber - 1]);
+      const sent = this.parent.signals.filter((signal) => signal.name === name)[signalNumber - 1];
+      return sent !== undefined && { state: "STEP_STATE_SUCCEEDED", messageId: sent.signalId, payload: sent.payload };
+    }
+    const child = this.memory.jobs.get(childId);
+    if (!child) return false;
+    if (this.runChild) {
+      await this.runChild(child);
+      return childOutcome(child.job);
+    }
+    if (Object.hasOwn(childFailures, name))
+      return childOutcome({ state: "JOB_STATE_DEAD", error: describe(childFailures[name]) });
+    if (!Object.hasOwn(childResults, name)) return false;
+    const result = toBase64(encodeJson(`childResults.${name}`, childResults[name]));
+    return childOutcome({ state: "JOB_STATE_SUCCEEDED", result });
+  }
+
+  #stalled(pending: StepRecordJson[]): MusterError {
+    const waits = pending.map(
+      ({ name, type, signalNumber }) =>
+        `the ${enumName("STEP_TYPE_", type)} "${name}"${signalNumber ? ` (number ${signalNumber})` : ""}`,
+    );
+    const remedy = this.runChild
+      ? "Send signals before drain(), or supply events with testJob()"
+      : "Supply the outcome in signals, events, childResults or childFailures";
+    return new MusterError(`Job ${this.parent.recorded.kind} would wait forever for ${waits.join(", ")}. ${remedy}`);
+  }
+}

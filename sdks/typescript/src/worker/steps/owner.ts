@@ -1,0 +1,15 @@
+import type { Scope } from "../../client/scope.js";
+import type { StartedJob } from "../start.js";
+import type { BranchesOwner } from "./branches.js";
+
+/** The attempt to which the steps belong. */
+export interface StepOwner extends Pick<BranchesOwner, "ended" | "calledLate"> {
+  readonly job: StartedJob;
+  readonly scope: Scope;
+  /** The attempt's `JobStopped` if its lease is lost. */
+  lostLease(): Error | undefined;
+  /** Whether the handler has been asked to stop, for any reason. */
+  isStopped(): boolean;
+  /** Whether a group handler runs the job. */
+  isGrouped(): boolean;
+}

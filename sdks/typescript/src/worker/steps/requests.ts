@@ -1,0 +1,48 @@
+// Validates the arguments of waits, and converts them to the steps of an OpenSteps request.
+
+import type { AnyJob } from "../../client/job.js";
+import { SpecBuilder } from "../../client/scope.js";
+import * as check from "../../core/check.js";
+import { newId } from "../../core/id.js";
+import { inject, traceChild } from "../../core/tracing.js";
+import type { ChildOptions, ExpectOptions, ReceiveOptions } from "./api.js";
+import type { NewWait } from "./opener.js";
+import type { StepOwner } from "./owner.js";
+
+function timeoutOf({ timeout }: ReceiveOptions): string | undefined {
+  return check.optional(check.duration, "timeout", timeout, 1, check.DECADE);
+}
+
+/** A negative delay counts as 0, because it is usually the time that remains until a deadline. */
+export function delayStep(name: string, value: check.Duration): NewWait {
+  const delay = check.duration("delay", typeof value === "number" ? Math.max(value, 0) : value, 0, check.DECADE);
+  return { step: { name, timer: { delay } } };
+}
+
+export function timeStep(name: string, at: Date): NewWait {
+  return { step: { name, timer: { at: check.timestamp("at", at) } } };
+}
+
+export function eventStep(name: string, options: ExpectOptions): NewWait {
+  check.options("options", options, ["event", "key", "timeout", "onlyNew"]);
+  const event = {
+    name: check.name("event", options.event),
+    key: check.optional(check.text, "key", options.key, 256),
+    timeout: timeoutOf(options),
+    onlyNew: check.optional(check.boolean, "onlyNew", options.onlyNew),
+  };
+  return { step: { name, event } };
+}
+
+export function signalStep(name: string, number: number, options: ReceiveOptions): NewWait {
+  return { step: { name, signal: { number, timeout: timeoutOf(check.options("options", options, ["timeout"])) } } };
+}
+
+export function childStep(owner: StepOwner, name: string, job: AnyJob, input: unknown, all: ChildOptions): NewWait {
+  const { detach, ...options } = check.object("options", all);
+  check.optional(check.boolean, "detach", detach);
+  const builder = new SpecBuilder(owner.scope);
+  const spec = builder.nested({ job, input, options }, "a child job", newId());
+  inject(spec, traceChild(spec, owner.job.metadata), Infinity);
+  return { step: { name, child: { job: spec, detach } }, pending: builder.pending };
+}

@@ -1,0 +1,169 @@
+// The steps of one attempt: its function steps, and the state that they share with its waits.
+
+import { setImmediate } from "node:timers/promises";
+import { failure, jobState } from "../../client/info.js";
+import * as check from "../../core/check.js";
+import { needsUpgrade, RequestError } from "../../core/errors.js";
+import { decodeJson } from "../../core/json.js";
+import { toBase64 } from "../../core/text.js";
+import type { StepRecordJson } from "../../gen/muster/v1/jobs_pb.js";
+import { type KeepStepRequestJson, WorkerService } from "../../gen/muster/v1/workers_pb.js";
+import { describe, JobStopped, sealFailure, Snooze, Throttled } from "../outcome.js";
+import { encodeValue, sealValue, STEP_LIMIT } from "../values.js";
+import type { StepOptions } from "./api.js";
+import { Branches } from "./branches.js";
+import { checked, ChildFailed, rejected, StepFailed, unreadable } from "./errors.js";
+import { Journal } from "./journal.js";
+import { Opener } from "./opener.js";
+import type { StepOwner } from "./owner.js";
+
+/** A node of release 0.3 rejects a result of this size, so it cannot store a recorded error as a success. */
+const REJECTED_RESULT_BYTES = (64 << 10) + 1;
+const STEPS_BYTES_MAX = 2 << 20;
+
+/** Whether a node rejected a recorded error because it does not support them, and not because of the job's limits. */
+function cannotRecordErrors(error: unknown): boolean {
+  if (!(error instanceof RequestError) || error.code !== "invalid_argument") return needsUpgrade(error);
+  return error.field !== "steps" && !error.message.includes(String(STEPS_BYTES_MAX));
+}
+
+export class Steps {
+  readonly journal: Journal;
+  readonly branches: Branches;
+  readonly opener: Opener;
+  /** The failures that were thrown since the handler's last step call, each with the failed steps of its call. */
+  readonly #thrown = new Map<unknown, string[]>();
+  #runningFunctions = 0;
+  /** True while a step's function runs up to its first `await`. */
+  insideFunction = false;
+
+  constructor(readonly owner: StepOwner) {
+    this.journal = new Journal(owner.job);
+    this.branches = new Branches({ ...owner, beforeSuspending: () => this.opener.reportUnobserved() });
+    this.opener = new Opener(owner, this.journal, this.branches);
+  }
+
+  /** Notes a step call. A handler that makes one after a failure has compensated for that failure. */
+  noteCall(): void {
+    this.#thrown.clear();
+  }
+
+  /** The steps that a redrive must run again if this error ends the attempt. */
+  failedSteps(error: unknown): string[] | undefined {
+    return this.#thrown.get(error);
+  }
+
+  /** Throws the failure of the first of these records. */
+  async throwFailure(first: StepRecordJson, others: readonly StepRecordJson[] = []): Promise<never> {
+    const { name = "", childId = "", childKind } = first;
+    const { job, scope } = this.owner;
+    const stored = failure(scope.codec, { tenant: job.tenant, kind: childKind ?? job.kind }, first.error);
+    const cause = { class: stored?.class ?? "", message: stored?.message ?? "" };
+    const state = jobState(first.childState) ?? "succeeded";
+    const error = state === "succeeded" ? new StepFailed(name, cause) : new ChildFailed(name, cause, childId, state);
+    // The other branches make their calls first, so that those are not mistaken for a compensation.
+    await this.branches.track(() => setImmediate());
+    this.#thrown.set(error, [...new Set([first, ...others].map((record) => record.name ?? ""))]);
+    throw error;
+  }
+
+  async run(name: string, run: () => unknown, options: StepOptions = {}): Promise<unknown> {
+    if (this.branches.interruption) return this.branches.block();
+    const recordErrors = checked(() => {
+      check.callable("run", run);
+      return check.boolean("recordErrors", check.options("options", options, ["recordErrors"]).recordErrors ?? false);
+    });
+    this.journal.claim(name, "STEP_TYPE_FUNCTION");
+    this.noteCall();
+    let failed = this.journal.record({ name });
+    try {
+      const stored = this.journal.result(name);
+      if (stored) return this.#read(name, stored);
+      if (!failed) {
+        this.journal.replaying = false;
+        // The function may cause the event that an earlier wait expects.
+        if (this.opener.busy) await this.opener.busy;
+        this.opener.reportUnobserved();
+        if (this.branches.interruption) return this.branches.block();
+        const outcome = await this.branches.track(() => this.#execute(name, run, recordErrors));
+        if (!outcome.failed) return outcome.result;
+        failed = outcome.failed;
+      }
+    } catch (error) {
+      // The handler may catch the error and try the step again.
+      this.journal.release(name);
+      throw error;
+    }
+    return this.throwFailure(failed);
+  }
+
+  /** Ends the waits inside step functions, which can neither complete nor suspend the job. */
+  leaseLost(error: JobStopped): void {
+    if (this.#runningFunctions > 0) this.branches.discardWaiters(error);
+  }
+
+  /** Opens the remaining waits after the handler has returned or thrown. Throws if the attempt was interrupted. */
+  async close(succeeded: boolean): Promise<void> {
+    this.branches.closed = true;
+    this.branches.discardWaiters();
+    await this.opener.busy;
+    if (succeeded) this.opener.reportUnobserved();
+    const error = this.branches.interruption?.error;
+    if (error) throw error;
+  }
+
+  #read(name: string, stored: Uint8Array): unknown {
+    try {
+      return decodeJson("result", this.owner.scope.codec.openResult(this.owner.job, stored));
+    } catch (error) {
+      throw unreadable(name, error);
+    }
+  }
+
+  async #execute(
+    name: string,
+    run: () => unknown,
+    recordErrors: boolean,
+  ): Promise<{ result?: unknown; failed?: StepRecordJson }> {
+    const { job, scope } = this.owner;
+    const lost = this.owner.lostLease();
+    if (lost) throw lost;
+    let value: unknown;
+    this.#runningFunctions++;
+    try {
+      value = await this.#call(run);
+    } catch (thrown) {
+      const isControlFlow = thrown instanceof Snooze || thrown instanceof Throttled || thrown instanceof JobStopped;
+      // After a stop request, any error may be the effect of the abort signal.
+      if (!recordErrors || isControlFlow || this.owner.isStopped()) throw thrown;
+      const error = sealFailure({ ...describe(thrown), details: "" }, scope.codec, job);
+      await this.#keep(name, new Uint8Array(REJECTED_RESULT_BYTES), error);
+      return { failed: { name, error } };
+    } finally {
+      this.#runningFunctions--;
+    }
+    const plain = encodeValue(`step "${name}"`, value);
+    await this.#keep(name, sealValue(scope.codec, job, `result of step "${name}"`, plain, STEP_LIMIT));
+    return { result: decodeJson("result", plain) };
+  }
+
+  #call(run: () => unknown): unknown {
+    const before = this.insideFunction;
+    this.insideFunction = true;
+    try {
+      return run();
+    } finally {
+      this.insideFunction = before;
+    }
+  }
+
+  async #keep(name: string, result: Uint8Array, error?: KeepStepRequestJson["error"]): Promise<void> {
+    const { job, scope } = this.owner;
+    const request = { jobId: job.id, fence: String(job.fence), step: { name, result: toBase64(result) }, error };
+    try {
+      await scope.call(WorkerService.method.keepStep, request);
+    } catch (cause) {
+      throw rejected(`Step "${name}" could not be stored`, cause, error !== undefined && cannotRecordErrors(cause));
+    }
+  }
+}

@@ -1,0 +1,212 @@
+// The waits of one attempt: their handles, and the calls that create and combine them.
+
+import type { StandardSchemaV1 } from "@standard-schema/spec";
+import { validateResult } from "../../client/handle.js";
+import { date, enumName, stepValue } from "../../client/info.js";
+import { type AnyJob, checkDefinition } from "../../client/job.js";
+import * as check from "../../core/check.js";
+import { traceWait } from "../../core/tracing.js";
+import type { StepIdJson, StepRecordJson, StepTypeJson } from "../../gen/muster/v1/jobs_pb.js";
+import { Permanent } from "../outcome.js";
+import type { ChildOptions, ChildWait, ExpectOptions, ReceiveOptions, Wait } from "./api.js";
+import type { Suspension } from "./branches.js";
+import { checked, notKept, unreadable } from "./errors.js";
+import { isCompleted, keyOf, NAME_BYTES_MAX } from "./journal.js";
+import { LazyPromise } from "./lazy.js";
+import type { NewWait, Opening } from "./opener.js";
+import { childStep, delayStep, eventStep, signalStep, timeStep } from "./requests.js";
+import type { Steps } from "./steps.js";
+
+interface Entry extends Opening {
+  /** The schema of a child's result. */
+  readonly output?: StandardSchemaV1 | undefined;
+  /** Whether the handler has read the result. */
+  read?: boolean;
+  /** Whether the wait has lost a race since a call last returned it. */
+  lost?: boolean;
+}
+
+/** How many of several waits a branch needs. With `none`, they only have to be open. */
+type Need = "all" | "one" | "none";
+
+export class Waits {
+  readonly #steps: Steps;
+  readonly #entries = new Map<unknown, Entry>();
+  /** The waits for each signal name, by number. */
+  readonly #signals = new Map<string, Wait[]>();
+
+  constructor(steps: Steps) {
+    this.#steps = steps;
+  }
+
+  readonly sleepFor = (name: string, delay: check.Duration): Wait =>
+    this.#named(name, "STEP_TYPE_TIMER", () => delayStep(name, delay));
+
+  readonly sleepUntil = (name: string, at: Date): Wait =>
+    this.#named(name, "STEP_TYPE_TIMER", () => timeStep(name, at));
+
+  readonly timer = (name: string, end: check.Duration | Date): Wait =>
+    typeof end === "object" ? this.sleepUntil(name, end) : this.sleepFor(name, end);
+
+  readonly waitFor = (name: string, options: ExpectOptions): Wait =>
+    this.#named(name, "STEP_TYPE_EVENT", () => eventStep(name, options));
+
+  readonly call = (name: string, job: AnyJob, input: unknown, options: ChildOptions = {}): ChildWait => {
+    const { output } = checked(() => checkDefinition(job));
+    const describe = (): NewWait => childStep(this.#steps.owner, name, job, input, options);
+    const handle = this.#named(name, "STEP_TYPE_CHILD", describe, output);
+    const id = new LazyPromise(async () => (await this.#opened(this.#entryOf(handle))).childId ?? "");
+    return Object.assign(handle, { id });
+  };
+
+  readonly receive = (name: string, options: ReceiveOptions = {}): Wait => {
+    this.#begin();
+    checked(() => check.text("name", name, NAME_BYTES_MAX, 1));
+    const handles = this.#signals.get(name) ?? [];
+    for (const handle of handles) {
+      const entry = this.#entryOf(handle);
+      if (!entry.lost || entry.read) continue;
+      entry.lost = false;
+      return handle;
+    }
+    const signalNumber = handles.length + 1;
+    const handle = this.#create({ name, signalNumber }, () => signalStep(name, signalNumber, options));
+    handles.push(handle);
+    this.#signals.set(name, handles);
+    return handle;
+  };
+
+  readonly gather = (handles: readonly unknown[]): Promise<unknown[]> => {
+    const entries = this.#entriesOf(handles, 0);
+    return new LazyPromise(() => this.#all(entries));
+  };
+
+  readonly race = (handles: readonly unknown[]): Promise<{ name: string; value: unknown }> => {
+    const entries = this.#entriesOf(handles, 1);
+    return new LazyPromise(async () => {
+      await this.#until(entries, "one");
+      const position = (entry: Entry): number => this.#record(entry).position ?? 0;
+      const winner = entries
+        .filter((entry) => isCompleted(this.#record(entry)))
+        .reduce((first, entry) => (position(entry) < position(first) ? entry : first));
+      for (const entry of entries) entry.lost = entry !== winner;
+      const [value] = await this.#read([winner]);
+      return { name: winner.id.name ?? "", value };
+    });
+  };
+
+  #begin(): void {
+    if (this.#steps.owner.isGrouped())
+      throw notKept(Permanent, "A group handler cannot wait for a step; register the handler with handle()");
+    if (this.#steps.insideFunction)
+      throw notKept(
+        Permanent,
+        "The function of a step cannot wait for another step; move the call out of the function",
+      );
+    this.#steps.noteCall();
+  }
+
+  #named(name: string, type: StepTypeJson, describe: () => NewWait, output?: StandardSchemaV1): Wait {
+    this.#begin();
+    const { journal } = this.#steps;
+    journal.claim(name, type);
+    try {
+      return this.#create({ name }, describe, output);
+    } catch (error) {
+      journal.release(name);
+      throw error;
+    }
+  }
+
+  /** A replay does not call `describe`, so the arguments of a wait matter only when it opens. */
+  #create(id: StepIdJson, describe: () => NewWait, output?: StandardSchemaV1): Wait {
+    const { journal, opener } = this.#steps;
+    const entry: Entry = { id, output };
+    if (!journal.record(id)) {
+      journal.replaying = false;
+      opener.add(entry, checked(describe));
+    }
+    const handle = new LazyPromise(async () => (await this.#all([entry]))[0]);
+    this.#entries.set(handle, entry);
+    return Object.assign(handle, {
+      name: id.name ?? "",
+      opened: new LazyPromise(async () => void (await this.#opened(entry))),
+    });
+  }
+
+  #entryOf(handle: unknown, field = "wait"): Entry {
+    return this.#entries.get(handle) ?? check.invalid(field, handle, "a timer, event, signal or child of this job");
+  }
+
+  #entriesOf(handles: readonly unknown[], min: number): Entry[] {
+    return checked(() =>
+      Array.from(check.list("waits", handles, 10_000, min), (handle, index) =>
+        this.#entryOf(handle, `waits[${index}]`),
+      ),
+    );
+  }
+
+  /** The record of a wait that is open. */
+  #record({ id }: Entry): StepRecordJson {
+    return this.#steps.journal.record(id) ?? {};
+  }
+
+  async #opened(entry: Entry): Promise<StepRecordJson> {
+    await this.#until([entry], "none");
+    return this.#record(entry);
+  }
+
+  async #all(entries: Entry[]): Promise<unknown[]> {
+    await this.#until(entries, "all");
+    return this.#read(entries);
+  }
+
+  /** Resolves when all waits are open and enough of them have completed. Throws if one could not be opened. */
+  async #until(entries: Entry[], need: Need): Promise<void> {
+    this.#begin();
+    for (const entry of entries) entry.observed = true;
+    await this.#steps.branches.wait(() => this.#blockedOn(entries, need));
+    const failure = entries.find((entry) => entry.failure)?.failure;
+    if (failure) throw failure.error;
+  }
+
+  #blockedOn(entries: Entry[], need: Need): Suspension | undefined {
+    if (entries.some((entry) => entry.failure)) return undefined;
+    const { journal } = this.#steps;
+    const pending = entries.filter(({ id }) => !isCompleted(journal.record(id)));
+    const enough = need === "none" || pending.length === 0 || (need === "one" && pending.length < entries.length);
+    if (enough && pending.every(({ id }) => journal.record(id))) return undefined;
+    const steps = pending.map(({ id }) => id);
+    return { steps, count: need === "all" ? new Set(steps.map(keyOf)).size : 1 };
+  }
+
+  /** Returns the results of completed waits, or throws the first failure. */
+  async #read(entries: Entry[]): Promise<unknown[]> {
+    const { journal, branches, owner } = this.#steps;
+    const records = entries.map((entry) => this.#record(entry));
+    for (const entry of entries) entry.read = true;
+    for (const record of records) {
+      if (!journal.markRead(record)) continue;
+      const end = date(record.completedAt);
+      const type = enumName("STEP_TYPE_", record.type) ?? "";
+      traceWait(owner.job, { type, name: record.name ?? "", start: date(record.openedAt) ?? end, end });
+    }
+    const [failed, ...others] = records.filter((record) => record.state === "STEP_STATE_FAILED");
+    if (failed) return this.#steps.throwFailure(failed, others);
+    // A schema may be asynchronous.
+    return branches.track(() => Promise.all(entries.map((entry) => this.#value(entry))));
+  }
+
+  async #value(entry: Entry): Promise<unknown> {
+    const { job, scope } = this.#steps.owner;
+    const record = this.#record(entry);
+    if (record.type === "STEP_TYPE_TIMER" || record.state === "STEP_STATE_TIMED_OUT") return undefined;
+    try {
+      const value = stepValue(scope.codec, job.tenant, record);
+      if (record.type === "STEP_TYPE_CHILD") return await validateResult(entry.output, value);
+      return { id: record.messageId ?? "", name: record.event ?? record.name, payload: value };
+    } catch (error) {
+      throw unreadable(record.name ?? "", error);
+    }
+  }
+}

@@ -1,0 +1,232 @@
+// The rules of durable functions that need no server. The unit-test kit runs the worker's own code.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { ChildFailed, defineJob, Snooze, StepFailed } from "muster-jobs";
+import { testJob, TestMuster } from "muster-jobs/testing";
+import { z } from "zod";
+import "./support.js";
+
+const parent = defineJob("parent");
+const child = defineJob("child", { output: z.number() });
+const run = (handler, options) =>
+  testJob(parent, typeof handler === "function" ? (_, job) => handler(job) : handler, {}, options);
+
+test("the kit supplies outcomes and replays the handler, and steps and log lines happen once", async (t) => {
+  const ask = t.mock.fn();
+  const handler = async (job) => {
+    job.log("asking");
+    await job.step("ask", ask);
+    const first = await job.race([job.sleepFor("limit", "3d"), job.receive("approval")]);
+    if (first.name === "limit") return "not approved";
+    job.log("approved");
+    const shipped = job.expect("shipped", { event: "order.shipped", key: "17" });
+    const sizes = await job.gather([0, 1].map((box) => job.start(`pack-${box}`, child, { box })));
+    job.log("packed");
+    return [first.value.payload, sizes, (await shipped).payload, await job.receive("note", { timeout: "1h" })];
+  };
+  const outcomes = {
+    signals: { approval: [null] },
+    events: { shipped: "ups" },
+    childResults: { "pack-0": 3, "pack-1": 4 },
+  };
+  const { result, logs, suspensions, started, batchJobs } = await run(handler, outcomes);
+  assert.deepEqual(result, [null, [3, 4], "ups", null]);
+  assert.deepEqual([logs, suspensions, ask.mock.callCount()], [["asking", "approved", "packed"], 4, 1]);
+  assert.deepEqual(
+    [started.map(({ step, input }) => [step, input.box]), batchJobs],
+    [
+      [
+        ["pack-0", 0],
+        ["pack-1", 1],
+      ],
+      [],
+    ],
+  );
+  assert.equal((await run(handler)).result, "not approved");
+  await assert.rejects(run(handler, { ...outcomes, events: {} }), /would wait forever for the event "shipped"/);
+});
+
+test("a race has the same winner in every replay, and a reminder loop loses no signal", async () => {
+  const { result } = await run(
+    async (job) => {
+      const timers = [job.sleepFor("late", "2d"), job.sleepFor("early", "1d")];
+      const { name } = await job.race(timers);
+      await job.gather(timers);
+      const over = job.sleepFor("over", 0);
+      await over;
+      const lost = job.receive("reply");
+      await job.race([lost, over]);
+      const again = job.receive("reply");
+      return [name, again === lost, (await again).payload, (await job.receive("reply")).payload];
+    },
+    { signals: { reply: ["a", "b"] } },
+  );
+  assert.deepEqual(result, ["early", true, "a", "b"]);
+});
+
+test("Promise.all suspends only after the steps of all branches have been stored", async () => {
+  const ran = [];
+  const branch = async (job, name, turns) => {
+    await job.step(`${name}-before`, async () => {
+      ran.push(name);
+      for (let turn = 0; turn < turns; turn++) await setImmediate();
+    });
+    await job.sleepFor(`${name}-sleep`, turns);
+    return job.step(`${name}-after`, () => name);
+  };
+  const { result } = await run(
+    (job) => Promise.all([branch(job, "a", 0), branch(job, "b", 20), job.call("c", child)]),
+    { childResults: { c: 1 } },
+  );
+  assert.deepEqual(
+    [result, ran],
+    [
+      ["a", "b", 1],
+      ["a", "b"],
+    ],
+  );
+});
+
+test("a wait that is never awaited opens before the job succeeds, and its error fails the job", async (t) => {
+  const fine = await run((job) => void job.start("mail", child, 1, { detach: true }));
+  assert.deepEqual([fine.outcome, fine.suspensions, fine.started[0].detached], ["succeeded", 0, true]);
+  const strict = defineJob("strict", { input: z.number().refine(async () => false) });
+  const effect = t.mock.fn();
+  for (const next of [() => {}, (job) => job.step("effect", effect), (job) => job.sleepFor("sleep", 1)]) {
+    const { outcome, error } = await run(async (job) => {
+      void job.start("invalid", strict, 1);
+      await next(job);
+    });
+    assert.deepEqual([outcome, error.name, effect.mock.callCount()], ["permanent", "StepNotKept", 0]);
+  }
+});
+
+test("a branch that awaits other work does nothing after the suspension, and continues in the replay", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  const effect = t.mock.fn(() => "done");
+  let runs = 0;
+  let resume;
+  const resumed = new Promise((resolve) => (resume = resolve));
+  const { result, children } = await run((job) => {
+    if (++runs === 2) resume();
+    const other = resumed.then(() => {
+      job.onSuccess(child, 1);
+      return job.step("effect", effect);
+    });
+    return Promise.all([other, job.sleepFor("sleep", "1d")]);
+  });
+  assert.deepEqual([result, effect.mock.callCount(), children.length], [["done", null], 1, 1]);
+  assert.match(warn.mock.calls[0].arguments[0], /made a step call after it was suspended/);
+});
+
+test("middleware returns from a suspension without an error, and cannot change the outcome", async () => {
+  const seen = [];
+  const worker = new TestMuster()
+    .worker()
+    .use(async (job, next) => {
+      const result = await next();
+      await setImmediate();
+      seen.push(job.suspended);
+      return result ?? "swallowed";
+    })
+    .use(async (job, next) => {
+      await job.sleepFor("before", 1);
+      const result = await next();
+      await job.step("after", () => seen.push("after"));
+      return result;
+    })
+    .handle(parent, async (_, job) => {
+      await job.sleepFor("inside", 1);
+      void job.receive("never").then(assert.fail);
+      return "finished";
+    });
+  assert.deepEqual([(await run(worker)).result, seen], ["finished", [true, true, "after", false]]);
+});
+
+test("a suspended handler's variables are collected", async () => {
+  setFlagsFromString("--expose-gc");
+  const references = [];
+  const { result } = await run(async (job) => {
+    const local = {};
+    references.push(new WeakRef(local), new WeakRef(job));
+    await job.sleepFor("sleep", 1);
+    await job.step("collect", async () => {
+      await setImmediate();
+      runInNewContext("gc")();
+    });
+    return [references.slice(0, 2).map((reference) => reference.deref() === undefined), local];
+  });
+  assert.deepEqual(result[0], [true, true]);
+});
+
+test("failed children and recorded errors throw the same error in every replay", async (t) => {
+  const pay = t.mock.fn(() => Promise.reject(new RangeError("declined")));
+  const caught = [];
+  const { outcome, error } = await run(
+    async (job) => {
+      await job.step("pay", pay, { recordErrors: true }).catch((failure) => caught.push(failure));
+      await job.gather(["a", "b", "c"].map((name) => job.start(name, child)));
+    },
+    { childResults: { a: 1 }, childFailures: { b: new TypeError("broken"), c: "also broken" } },
+  );
+  assert.deepEqual([pay.mock.callCount(), caught.length], [1, 2]);
+  for (const failure of caught) {
+    assert.ok(failure instanceof StepFailed);
+    assert.deepEqual([failure.step, failure.error], ["pay", { class: "RangeError", message: "declined" }]);
+  }
+  assert.ok(error instanceof ChildFailed);
+  assert.deepEqual([outcome, error.step, error.state, error.error.class], ["permanent", "b", "dead", "TypeError"]);
+  const snoozed = await run((job) => job.step("pay", () => Promise.reject(new Snooze(1)), { recordErrors: true }));
+  assert.equal(snoozed.outcome, "snoozed");
+});
+
+test("misuse fails the job with a clear error", async () => {
+  const endless = async (job) => {
+    for (let round = 0; ; round++)
+      await job.gather(Array.from({ length: 300 }, (_, n) => job.sleepFor(`${round}.${n}`, 1)));
+  };
+  const grouped = new TestMuster()
+    .worker()
+    .handleGroup(parent, ([job]) => job.context.sleepFor("a", 1), { size: 1, wait: 0 });
+  for (const [handler, expected, options] of [
+    [
+      (job) => job.gather([job.sleepFor("a", 1), job.call("a", child)]),
+      /^permanent StepNotKept: .*has not used, got 'a'/,
+    ],
+    [(job) => job.sleepFor("a", 1), /^failed StepMismatch: .*type function, not timer/, { steps: { a: 1 } }],
+    [(job) => job.sleepFor("a", "3651d"), /^permanent StepNotKept: delay: .*3650d/],
+    [(job) => job.race([Promise.resolve()]), /^permanent StepNotKept: waits\[0\]/],
+    [(job) => job.race([]), /^permanent StepNotKept: waits: expected 1 to/],
+    [(job) => job.step("a", () => job.call("b", child)), /^permanent StepNotKept: The function of a step cannot wait/],
+    [(job) => job.step("a", () => "x".repeat(256 << 10)), /^permanent StepNotKept: .*the limit is 262144/],
+    [(job) => job.call("a", child), /^permanent StepUnreadable: .*expected number/, { childResults: { a: "text" } }],
+    [endless, /^permanent StepNotKept: .*at most 1000 steps/],
+    [grouped, /^permanent StepNotKept: A group handler cannot wait/],
+  ]) {
+    const { outcome, error } = await run(handler, options);
+    assert.match(`${outcome} ${error?.name}: ${error?.message}`, expected);
+  }
+});
+
+test("TestMuster runs the children of a durable function and delivers its signals", async () => {
+  const muster = new TestMuster();
+  const worker = muster
+    .worker()
+    .handle(child, (number) => 2 * number)
+    .handle(parent, async (_, job) => {
+      void job.start("orphan", child, 0);
+      return job.call("double", child, (await job.receive("number")).payload);
+    });
+  const job = await muster.enqueue(parent, {});
+  await job.signal("number", 21);
+  assert.deepEqual(
+    (await muster.drain(worker)).map(({ kind }) => kind),
+    ["child", "parent"],
+  );
+  assert.equal(await job.result(), 42);
+  await assert.rejects(job.signal("number", 1), { reason: "JOB_FINISHED" });
+});

@@ -1,0 +1,216 @@
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { after, before, describe, test } from "node:test";
+import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
+import { ChildFailed, defineJob, Keyring, Muster, Permanent } from "muster-jobs";
+import { withTestServer } from "muster-jobs/testing";
+import { Cluster, MUSTER, path, QUIET, run, startWorker, until, WAIT } from "./support.js";
+
+const exporter = new InMemorySpanExporter();
+new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register();
+
+describe("durable functions", { concurrency: 4 }, () => {
+  let cluster, muster;
+  before(async () => {
+    cluster = await Cluster.start();
+    muster = new Muster({ address: cluster.address, timeout: "90s" });
+  });
+  after(() => cluster.stop());
+  const worker = (options, client = muster) => client.worker({ logger: QUIET, sessionTtl: "60s", ...options });
+  const suspendedOn = (job, step) =>
+    until(`the job waits for ${step}`, async () => {
+      const info = await job.get();
+      assert.equal(info.error, undefined);
+      return info.suspended && info.timeline.some(({ name, awaited }) => awaited && name === step) && info;
+    });
+
+  for (const encrypted of [false, true]) {
+    test(`one slot runs a function with every type of step, ${encrypted ? "with" : "without"} encryption`, async (t) => {
+      const vectors = JSON.parse(readFileSync(path("../../conformance/encryption-vectors.json"), "utf8"));
+      const keyring = encrypted ? Keyring.parse(JSON.stringify(vectors.keyring)) : null;
+      const client = new Muster({ address: cluster.address, timeout: "90s", keyring });
+      const [fulfil, pack] = ["fulfil", "pack"].map((kind) => defineJob(`${kind}.${encrypted}`));
+      const big = 2n ** 63n;
+      const handlers = worker({ concurrency: 1 }, client)
+        .handle(pack, (box) => (box === "broken" ? Promise.reject(new Permanent("no box")) : { box }))
+        .handle(fulfil, async (_, job) => {
+          const shipped = job.expect("shipped", { event: "shipped", key: job.id, onlyNew: true });
+          await job.step("ship", () => client.events.publish("shipped", "ups", { key: job.id }).then(() => "sent"));
+          const boxes = await job.gather(
+            [big, null].map((box, n) => job.start(`pack-${n}`, pack, box, { compress: true })),
+          );
+          const failures = [
+            await job.call("broken", pack, "broken").catch((error) => error),
+            await job
+              .step("pay", () => Promise.reject(new Error("declined")), { recordErrors: true })
+              .catch((error) => error),
+          ].map(({ name, error }) => `${name}: ${error.message}`);
+          const late = await job.receive("late", { timeout: 1 });
+          const signals = [await job.receive("approval"), await job.receive("approval")];
+          return [(await shipped).payload, boxes, failures, late ?? "timeout", signals.map(({ payload }) => payload)];
+        });
+      const stats = run(t, handlers);
+      const job = await client.enqueue(fulfil, {});
+      assert.equal((await job.signal("approval", { by: "ada" }, { id: "first" })).number, 1);
+      assert.equal((await job.signal("approval", { by: "ada" }, { id: "first" })).existed, true);
+      const { timeline } = await suspendedOn(job, "approval");
+      const step = (name) => timeline.find((item) => item.name === name);
+      assert.deepEqual(
+        ["approval", "shipped", "ship", "pack-0"].map((name) => step(name).value),
+        [{ by: "ada" }, "ups", "sent", { box: big }],
+      );
+      assert.deepEqual([step("late").state, step("broken").error.message], ["timedOut", "no box"]);
+      assert.equal((await client.job(step("pack-0").child.id).get()).parentStep, "pack-0");
+      if (encrypted)
+        assert.equal(
+          (await muster.job(job.id).get()).timeline.find(({ name }) => name === "approval").value,
+          undefined,
+        );
+      await job.signal("approval", null);
+      assert.deepEqual(await job.result(WAIT), [
+        "ups",
+        [{ box: big }, { box: null }],
+        ["ChildFailed: no box", "StepFailed: declined"],
+        "timeout",
+        [{ by: "ada" }, null],
+      ]);
+      await assert.rejects(job.signal("approval"), { name: "NotDoneError", reason: "JOB_FINISHED" });
+      await handlers.stop();
+      assert.equal((await stats).suspended, (await job.get()).suspensions);
+    });
+  }
+
+  test("a supervised worker resumes an isolated handler, and shuts down while it is suspended", async (t) => {
+    const child = startWorker(t, "durable-handlers.js", { MUSTER_ADDRESS: cluster.address });
+    const job = await muster.enqueue(defineJob("supervised.parent"), {});
+    await suspendedOn(job, "number");
+    await job.signal("number", 21);
+    const { timeline, history } = await suspendedOn(job, "stop");
+    assert.deepEqual([timeline[1].value, history.at(-1).suspended], [42, true]);
+    child.kill("SIGTERM");
+    assert.equal(await child.exited, 0);
+    assert.doesNotMatch(child.output, /WARN/);
+    assert.equal(await job.cancel(), "cancelled");
+  });
+
+  test("a redrive restarts the failed children, unless the handler compensated for them", async (t) => {
+    const [saga, part] = [defineJob("saga"), defineJob("saga.part")];
+    let broken = true;
+    void run(
+      t,
+      worker()
+        .handle(part, () => (broken ? Promise.reject(new Permanent("broken")) : "fine"))
+        .handle(saga, async (compensates, job) => {
+          try {
+            return await job.gather([job.start("a", part), job.start("b", part)]);
+          } catch (error) {
+            if (compensates && error instanceof ChildFailed) await job.step("undo", () => {});
+            throw error;
+          }
+        }),
+    );
+    const [plain, compensated] = await muster.enqueueMany([saga.with(false), saga.with(true)]);
+    for (const job of [plain, compensated]) {
+      const { state, error } = await job.wait(WAIT);
+      assert.deepEqual([state, error.class], ["dead", "ChildFailed"]);
+    }
+    broken = false;
+    assert.deepEqual(await (await plain.redrive()).result(WAIT), ["fine", "fine"]);
+    const again = await compensated.redrive();
+    assert.equal((await again.wait(WAIT)).state, "dead");
+    assert.deepEqual(await (await again.redrive({ fromStep: "a" })).result(WAIT), ["fine", "fine"]);
+  });
+
+  test("a rejected child fails only its own wait", async (t) => {
+    const [parent, child] = [defineJob("deadlock", { orderingKey: "key" }), defineJob("deadlock.child")];
+    const handler = async (_, job) => {
+      const [fine] = [job.start("fine", child), job.start("stuck", child, {}, { orderingKey: "key" })];
+      await fine.id;
+    };
+    void run(t, worker().handle(parent, handler));
+    const { state, error, timeline } = await (await muster.enqueue(parent, {})).wait(WAIT);
+    assert.deepEqual([state, timeline.map(({ name }) => name)], ["dead", ["fine"]]);
+    assert.match(error.message, /^Step "stuck" could not be opened: DEADLOCK/);
+  });
+
+  test("a full quota snoozes the job without reaching the handler, and the children still finish", async (t) => {
+    await cluster.call("TenantService/CreateTenant", { tenant: { name: "small", quota: { jobsMax: 1 } } });
+    const client = new Muster({ address: cluster.address, timeout: "90s", tenant: "small" });
+    const [parent, child] = [defineJob("quota"), defineJob("quota.child")];
+    void run(
+      t,
+      worker({ concurrency: 1 }, client)
+        .handle(child, (number) => number)
+        .handle(parent, (_, job) => job.gather([job.start("a", child, 1), job.start("b", child, 2)]).catch(String)),
+    );
+    const { result, history } = await (await client.enqueue(parent, {})).wait(WAIT);
+    assert.deepEqual(result, [1, 2]);
+    assert.match(history[0].error.message, /^QUOTA_EXCEEDED/);
+  });
+
+  test("a wait inside a step function ends with the attempt's lease", async (t) => {
+    const nested = defineJob("nested", { timeout: "1s", maxAttempts: 1 });
+    let thrown;
+    const handler = (_, job) => {
+      const signal = job.receive("never");
+      return job.step("outer", () => signal).catch((error) => (thrown = error));
+    };
+    void run(t, worker().handle(nested, handler));
+    await muster.enqueue(nested, {});
+    assert.equal((await until("the handler ends", () => thrown)).reason, "leaseLost");
+  });
+
+  test("each wait has one span, children join the trace, and a suspension is no error", async (t) => {
+    const [parent, child] = [
+      defineJob("traced", { queue: "parents" }),
+      defineJob("traced.child", { queue: "children" }),
+    ];
+    void run(
+      t,
+      worker()
+        .handle(child, () => {})
+        .handle(parent, async (_, job) => {
+          await job.sleepFor("nap", 50);
+          await job.call("work", child);
+        }),
+    );
+    const traceId = randomBytes(16).toString("hex");
+    const job = await muster.enqueue(parent, {}, { metadata: { traceparent: `00-${traceId}-00f067aa0ba902b7-01` } });
+    const { timeline } = await job.wait(WAIT);
+    const spans = exporter.getFinishedSpans().filter((span) => span.spanContext().traceId === traceId);
+    assert.deepEqual(spans.map(({ name }) => name).sort(), [
+      "child work",
+      "process children",
+      "process parents",
+      "process parents",
+      "process parents",
+      "send children",
+      "timer nap",
+    ]);
+    assert.ok(spans.every(({ status }) => status.code === 0));
+    const [seconds, nanos] = spans.find(({ name }) => name === "timer nap").duration;
+    assert.equal(Math.round(seconds * 1e3 + nanos / 1e6), timeline[0].completedAt - timeline[0].openedAt);
+  });
+
+  test(
+    "the test server's clock drives timers",
+    withTestServer(
+      async (server) => {
+        const sleeper = defineJob("sleeper");
+        server.work(
+          worker().handle(sleeper, async (_, job) => {
+            await job.sleepFor("month", "30d");
+            return (await job.receive("reply", { timeout: "1d" })) ?? "no reply";
+          }),
+        );
+        const job = await server.muster.enqueue(sleeper, {});
+        await server.advance("29d");
+        assert.equal((await job.get()).suspended, true);
+        await server.advance("49h");
+        assert.equal((await job.get()).result, "no reply");
+      },
+      { binary: MUSTER },
+    ),
+  );
+});
