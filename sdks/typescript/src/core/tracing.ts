@@ -1,7 +1,7 @@
 // W3C trace context and OpenTelemetry spans. All span and attribute names are in this file.
 
 import type * as OpenTelemetry from "@opentelemetry/api";
-import type { JobSpecJson } from "../gen/muster/v1/jobs_pb.js";
+import type { JobSpecJson, StepRecordJson } from "../gen/muster/v1/jobs_pb.js";
 import commonjs from "./commonjs.cjs";
 import { messageOf, RequestError } from "./errors.js";
 import { METADATA_BYTES_MAX, METADATA_PAIRS_MAX, overheadOf, REQUEST_OVERHEAD_MAX } from "./limits.js";
@@ -156,20 +156,22 @@ export function traceChild(spec: JobSpecJson, inherited: Carrier): Carrier {
 }
 
 /** Records a completed wait of a durable function, with the cluster's times. */
-export function traceWait(
-  job: Pick<TracedAttempt, "id" | "kind" | "metadata">,
-  { type, name, start, end }: { type: string; name: string; start: Date | undefined; end: Date | undefined },
-): void {
+export function traceWait(record: StepRecordJson, inherited: Carrier): void {
   const api = openTelemetry();
   if (!api) return;
+  const type = record.type?.replace("STEP_TYPE_", "").toLowerCase();
   const attributes = {
-    "messaging.message.id": job.id,
-    "muster.job.kind": job.kind,
-    "muster.step.name": name,
+    "muster.step.name": record.name,
     "muster.step.type": type,
+    "muster.step.state": record.state?.replace("STEP_STATE_", "").toLowerCase(),
+    "muster.step.child_id": record.childId,
   };
-  const options = { startTime: start, attributes };
-  api.trace.getTracer(TRACER).startSpan(`${type} ${name}`, options, parentOf(api, job.metadata)).end(end);
+  const end = new Date(record.completedAt ?? Date.now());
+  // A signal that arrived before its wait has no opening time.
+  const options = { startTime: new Date(record.openedAt ?? end), attributes };
+  const span = api.trace.getTracer(TRACER).startSpan(`${type} ${record.name}`, options, parentOf(api, inherited));
+  if (record.state === "STEP_STATE_FAILED") fail(api, span, record.error?.class ?? "Error", undefined);
+  span.end(end);
 }
 
 export interface TracedAttempt {

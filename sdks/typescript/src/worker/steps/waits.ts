@@ -2,7 +2,7 @@
 
 import type { StandardSchemaV1 } from "@standard-schema/spec";
 import { validateResult } from "../../client/handle.js";
-import { date, enumName, stepValue } from "../../client/info.js";
+import { stepValue } from "../../client/info.js";
 import { type AnyJob, checkDefinition } from "../../client/job.js";
 import * as check from "../../core/check.js";
 import { traceWait } from "../../core/tracing.js";
@@ -185,12 +185,7 @@ export class Waits {
     const { journal, branches, owner } = this.#steps;
     const records = entries.map((entry) => this.#record(entry));
     for (const entry of entries) entry.read = true;
-    for (const record of records) {
-      if (!journal.markRead(record)) continue;
-      const end = date(record.completedAt);
-      const type = enumName("STEP_TYPE_", record.type) ?? "";
-      traceWait(owner.job, { type, name: record.name ?? "", start: date(record.openedAt) ?? end, end });
-    }
+    for (const record of records) if (journal.markRead(record)) traceWait(record, owner.job.metadata);
     const [failed, ...others] = records.filter((record) => record.state === "STEP_STATE_FAILED");
     if (failed) return this.#steps.throwFailure(failed, others);
     // A schema may be asynchronous.
