@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Keyring } from "muster-jobs";
-import { Codec } from "../dist/core/codec.js";
+import { Codec, signalOwner } from "../dist/core/codec.js";
 import { path } from "./support.js";
 
 const vectors = JSON.parse(readFileSync(path("../../conformance/encryption-vectors.json"), "utf8"));
@@ -20,6 +20,14 @@ test("payloads encrypt to the expected bytes and digest", () => {
       { data, contentType, digest },
       vector.name,
     );
+  }
+});
+
+test("signals encrypt to the expected bytes and digest", () => {
+  for (const vector of vectors.signals) {
+    const { data, content_type: contentType, digest } = vector.encrypted;
+    const sealed = codec.sealPayload(signalOwner(vector.tenant, vector.signal), vector.call, payload(vector));
+    assert.deepEqual(sealed, { data, contentType, digest }, vector.name);
   }
 });
 
