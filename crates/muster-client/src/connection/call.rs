@@ -38,6 +38,16 @@ pub(crate) enum Prefer {
     Any,
 }
 
+/// Determines what a call does if the tenant's quota or the cluster's memory is full.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WhenFull {
+    /// Retry after the delay that the cluster requests.
+    Retry,
+    /// Return the rejection immediately.
+    #[cfg_attr(not(feature = "worker"), allow(dead_code, reason = "only workers open steps"))]
+    Fail,
+}
+
 /// The caller's identity and the timeout that are attached to each request.
 #[derive(Clone, Debug)]
 pub(crate) struct Envelope {
@@ -72,6 +82,7 @@ pub(crate) async fn call<T, F, Fut>(
     members: &Members,
     caller: &Caller,
     prefer: Prefer,
+    when_full: WhenFull,
     deadline: Instant,
     attempt_time: Duration,
     send: F,
@@ -150,6 +161,12 @@ where
                 return Err(final_error(reason, maybe_done));
             }
             Attempt::Foreign(reason) => return Err(Error::Unknown(Box::new(reason))),
+            Attempt::Retry(reason)
+                if when_full == WhenFull::Fail
+                    && matches!(reason.reason.as_str(), "QUOTA_EXCEEDED" | "MEMORY_FULL") =>
+            {
+                return Err(final_error(reason, maybe_done));
+            }
             Attempt::Retry(reason) => {
                 let pause = if let Some(after) = reason.retry_after {
                     after

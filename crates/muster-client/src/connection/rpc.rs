@@ -8,7 +8,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::client::Client;
-use crate::connection::call::{self, Envelope, Prefer, RequestId};
+use crate::connection::call::{self, Envelope, Prefer, RequestId, WhenFull};
 use crate::error::{Error, Result};
 use crate::jobs::stale_reads::Consistency;
 
@@ -107,7 +107,24 @@ impl Client {
                 .map(|response| (response, false));
         }
         let send = move |channel, envelope: Envelope| rpc(channel, envelope.wrap(message.clone()));
-        self.send_until(Prefer::Leader, deadline, attempt_time, send).await
+        self.send_until(Prefer::Leader, WhenFull::Retry, deadline, attempt_time, send)
+            .await
+    }
+
+    /// Like `call`, but fails immediately if the tenant's quota or the cluster's memory is full.
+    #[cfg(feature = "worker")]
+    pub(crate) async fn call_unless_full<Q: Clone + Send + 'static, A: 'static, F: RpcFuture<A>>(
+        &self,
+        rpc: impl Fn(Channel, Request<Q>) -> F,
+        message: Q,
+    ) -> Result<A> {
+        if let Some(interceptor) = self.interceptor() {
+            return interceptor.call(self.tenant(), message).await;
+        }
+        let send = move |channel, envelope: Envelope| rpc(channel, envelope.wrap(message.clone()));
+        let (deadline, attempt_time) = (self.deadline_for_call(None), self.members().timing().attempt);
+        let response = self.send_until(Prefer::Leader, WhenFull::Fail, deadline, attempt_time, send);
+        Ok(response.await?.0)
     }
 
     /// Opens a response stream, which has no timeout once it is open.
@@ -125,13 +142,20 @@ impl Client {
 
     async fn send<A, F: RpcFuture<A>>(&self, prefer: Prefer, send: impl Fn(Channel, Envelope) -> F) -> Result<A> {
         let attempt_time = self.members().timing().attempt;
-        let response = self.send_until(prefer, self.deadline_for_call(None), attempt_time, send);
+        let response = self.send_until(
+            prefer,
+            WhenFull::Retry,
+            self.deadline_for_call(None),
+            attempt_time,
+            send,
+        );
         Ok(response.await?.0)
     }
 
     async fn send_until<A, F: RpcFuture<A>>(
         &self,
         prefer: Prefer,
+        when_full: WhenFull,
         deadline: Instant,
         attempt_time: Duration,
         send: impl Fn(Channel, Envelope) -> F,
@@ -141,6 +165,7 @@ impl Client {
             self.members(),
             self.caller(),
             prefer,
+            when_full,
             deadline,
             attempt_time,
             send,

@@ -5,11 +5,9 @@ use std::time::Duration;
 use muster_proto::v1;
 use muster_proto::v1::new_step::Wait;
 use muster_proto::v1::worker_service_client::WorkerServiceClient;
-use tokio::time::Instant;
 use tonic::Code;
 
 use crate::connection::rpc::rpc;
-use crate::duration::after;
 use crate::error::{Error, Reason, Result};
 use crate::worker::context::Context;
 use crate::worker::failure::JobError;
@@ -59,13 +57,9 @@ impl Context {
             after_position: self.steps().waits().timeline(|timeline| timeline.position()),
         };
         let client = self.steps().client().with_tenant(self.tenant())?;
-        // A short deadline frees the worker slot for the jobs that must finish before a full quota accepts a child.
-        let attempt_time = client.members().timing().attempt;
-        let deadline = client
-            .deadline_for_call(None)
-            .min(after(Instant::now(), 2 * attempt_time));
-        let sent = client.call_until(deadline, attempt_time, rpc!(WorkerServiceClient::open_steps), message);
-        Ok(sent.await?.0.steps)
+        // The jobs that fill a quota may need this worker's slot, so the handler must not wait for the quota.
+        let sent = client.call_unless_full(rpc!(WorkerServiceClient::open_steps), message);
+        Ok(sent.await?.steps)
     }
 }
 
@@ -81,7 +75,7 @@ fn postponement(name: &str, error: &Error) -> Option<JobError> {
     let delay = reason.retry_after.unwrap_or(POSTPONE_DEFAULT).max(POSTPONE_MIN);
     is_temporary.then(|| {
         JobError::snooze(delay)
-            .with_class("StepNotOpened")
+            .with_class("StepNotKept")
             .with_message(format!("step {name:?} could not be opened: {error}"))
     })
 }
@@ -95,7 +89,7 @@ fn not_opened(name: &str, error: &Error) -> JobError {
         // Every later attempt would send the same invalid request.
         _ => JobError::permanent(message),
     };
-    failure.with_class("StepNotOpened")
+    failure.with_class("StepNotKept")
 }
 
 /// Returns true if the node's release or the cluster's feature level is too old for the request. The latter has no
