@@ -2,8 +2,9 @@
 #![allow(clippy::unwrap_used)]
 
 use std::sync::mpsc;
+use std::time::Duration;
 
-use muster_client::testing::Recorder;
+use muster_client::testing::{Recorder, TestContext};
 use muster_client::{Context, Enqueue, Job, JobError, Worker};
 use opentelemetry::trace::{SpanId, SpanKind, Status, TraceContextExt};
 use opentelemetry::{KeyValue, global};
@@ -75,4 +76,19 @@ async fn attempt_continues_trace_of_its_enqueue() {
     recorder.run_all(&worker).await.unwrap_err();
     assert_eq!(recorder.jobs()[1].metadata["traceparent"], "00-1-2-01");
     assert_eq!(spans.try_iter().last().unwrap().parent_span_id, SpanId::INVALID);
+
+    // Each wait has one span, however often the handler is replayed. The tracer provider is global, so this cannot be a
+    // separate test.
+    let mut test = TestContext::new::<Charge>();
+    let naps = |context: Context| async move {
+        context.sleep_for("short", Duration::from_secs(5)).await?;
+        context.sleep_for("long", Duration::from_secs(7)).await
+    };
+    test.run(naps).await.unwrap();
+    let describe = |span: SpanData| {
+        let length = span.end_time.duration_since(span.start_time).unwrap();
+        format!("{}: {length:?}", span.name)
+    };
+    let waits: Vec<String> = spans.try_iter().map(describe).collect();
+    assert_eq!(waits, ["timer short: 5s", "timer long: 7s"]);
 }

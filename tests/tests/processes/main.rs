@@ -14,6 +14,7 @@ mod commands;
 mod damage;
 mod dead;
 mod defaults;
+mod durable;
 mod events;
 mod explain;
 mod extreme_input;

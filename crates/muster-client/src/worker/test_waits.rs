@@ -46,6 +46,7 @@ impl TestWaits {
         let mut record = v1::StepRecord {
             name: step.name,
             state: v1::StepState::Pending.into(),
+            opened_at: Some(now.into()),
             ..v1::StepRecord::default()
         };
         match step.wait {
@@ -83,6 +84,7 @@ impl TestWaits {
             record.awaited = awaited.iter().any(is_same);
         }
         let mut position = timeline.iter().map(|record| record.position).max().unwrap_or(0);
+        let completed_at = self.now.map(Into::into);
         self.supplied.retain(|outcome| {
             let receives = |record: &v1::StepRecord| record.name == outcome.name && record.r#type == outcome.r#type;
             let Some(record) = timeline
@@ -96,7 +98,7 @@ impl TestWaits {
             record.result.clone_from(&outcome.result);
             record.payload.clone_from(&outcome.payload);
             record.error.clone_from(&outcome.error);
-            record.message_id = JobId::new().to_string();
+            (record.message_id, record.completed_at) = (JobId::new().to_string(), completed_at);
             false
         });
         let mut pending: Vec<&mut v1::StepRecord> = timeline
@@ -118,7 +120,7 @@ impl TestWaits {
             );
             self.now = self.now.max(time(record.until));
             position += 1;
-            record.position = position;
+            (record.position, record.completed_at) = (position, self.now.map(Into::into));
             record.set_state(state);
         }
     }

@@ -2,6 +2,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod calls;
+mod durable;
+mod durable_kit;
 mod fake;
 mod groups;
 mod lines;
