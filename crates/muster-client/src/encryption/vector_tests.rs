@@ -87,6 +87,28 @@ fn payloads_decrypt_or_are_rejected() {
     }
 }
 
+#[cfg(feature = "worker")]
+#[test]
+fn signals_decrypt_by_the_name_of_their_step() {
+    let (codec, entries) = section("signals");
+    for entry in entries {
+        let (data, content_type) = payload(&entry["encrypted"]);
+        let mut record = v1::StepRecord {
+            name: text(&entry["signal"]).into(),
+            r#type: v1::StepType::Signal.into(),
+            payload: Some(v1::Payload {
+                data,
+                content_type,
+                ..v1::Payload::default()
+            }),
+            ..v1::StepRecord::default()
+        };
+        codec.open_step(text(&entry["tenant"]), "order", &mut record);
+        let plain = record.payload.unwrap();
+        assert_eq!((plain.data, plain.content_type), payload(&entry), "{entry}");
+    }
+}
+
 #[test]
 fn results_and_texts_encrypt_to_the_expected_bytes() {
     let (codec, entries) = section("results");
