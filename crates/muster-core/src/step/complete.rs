@@ -13,7 +13,7 @@ use crate::event::ReceivedEvent;
 use crate::jobs::job::{JobError, JobRow, JobState};
 use crate::memory::Demand;
 use crate::protocol::hash::{Effect, digest};
-use crate::protocol::ids::{JobId, Name, TenantId};
+use crate::protocol::ids::{JobId, LogIndex, Name, TenantId};
 use crate::protocol::reply::{Event, Refusal};
 use crate::ranges::{STEP_BYTES_MAX, STEPS_BYTES_MAX};
 
@@ -160,11 +160,11 @@ impl Core {
         steps
     }
 
-    /// Adds a live job's steps to a row that is returned to a reader.
-    pub(crate) fn add_steps_to_row(&self, row: &mut JobRow) {
-        row.steps = self.steps_of(row.spec.id);
-        let changed = row.steps.iter().map(|step| step.index).max();
-        row.changed_index = row.changed_index.max(changed.unwrap_or(0));
+    /// Returns the log index of the last change to a live job or its steps.
+    pub(crate) fn last_change(&self, number: JobRef) -> LogIndex {
+        let job = &self.jobs[number];
+        let steps = job.rare.iter().flat_map(|_| self.steps.of(job.spec.id));
+        steps.map(|step| step.index).fold(job.changed_index, LogIndex::max)
     }
 
     /// Removes and returns the rows of a job's steps for which `is_removed` returns true. Their open child jobs are

@@ -229,7 +229,7 @@ impl Core {
         let number = self.live_number(id)?;
         let mut row = self.shown_row(number);
         self.add_logs_to_row(number, &mut row);
-        self.add_steps_to_row(&mut row);
+        row.steps = self.steps_of(id);
         Some(Arc::new(row))
     }
 
@@ -248,6 +248,7 @@ impl Core {
     fn shown_row(&self, number: JobRef) -> JobRow {
         let mut row = JobRow {
             available_at: self.due_at(&self.jobs[number]),
+            changed_index: self.last_change(number),
             clock_offset: self.meta.clock_offset,
             ..self.job_row(number)
         };

@@ -39,7 +39,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     } else {
         Timelines::of(facts)
     };
-    let (departures, reads) = (Departures::of(facts), facts.comparable_reads());
+    let departures = Departures::of(facts);
     let mut floors = vec![Floor::default(); facts.jobs()];
     let mut known: Vec<Floor> = vec![Floor::default(); facts.reads.len()];
     for (_, line, job, step) in steps(facts) {
@@ -50,7 +50,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             ReadEvent::Ended(state) => floor.ended = Some((state, line)),
             ReadEvent::Answer(row) => {
                 findings.count_checked(1);
-                let seen = reads[row as usize].seen;
+                let seen = facts.reads[row as usize].seen;
                 // For a job that retention or a purge can remove, the retention checker (I22) verifies when it may
                 // first be missing.
                 if seen.is_some() || !departures.may_be_missing(facts.id(job)) {

@@ -38,8 +38,11 @@ fn check_versions(facts: &Facts, findings: &mut Findings) {
     let mut known: HashMap<(u32, JobNo), (u64, Stamp), Fast> = HashMap::default();
     let departures = Departures::of(facts);
     let mut asks = facts.job_requests.iter().peekable();
-    let mut reads = facts.comparable_reads();
-    reads.retain(|read| facts.call(read.call).end == End::Ok);
+    let mut reads: Vec<_> = facts
+        .reads
+        .iter()
+        .filter(|read| facts.call(read.call).end == End::Ok)
+        .collect();
     reads.sort_by_key(|read| read.call);
     for read in reads {
         while let Some(ask) = asks.next_if(|ask| ask.call < read.call) {

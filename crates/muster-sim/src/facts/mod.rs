@@ -205,25 +205,6 @@ impl Facts {
         })
     }
 
-    /// Returns `reads` with only the versions that can be compared with each other. A list omits steps, so its version
-    /// of a job can be older than that of an earlier read which included a step. Such a version becomes 0.
-    pub fn comparable_reads(&self) -> Vec<Read> {
-        let with_steps = self.jobs_with(|effect| match effect {
-            Effect::StepChanged { job, .. } => Some(*job),
-            _ => None,
-        });
-        let mut reads = self.reads.clone();
-        for read in &mut reads {
-            if let Some((.., version)) = &mut read.seen
-                && self.call(read.call).kind == OperationKind::List
-                && with_steps.contains(&self.id(read.job))
-            {
-                *version = 0;
-            }
-        }
-        reads
-    }
-
     /// Returns the job ids that `select` extracts from the recorded effects of all log entries.
     pub fn jobs_with(&self, select: impl Fn(&Effect) -> Option<Id>) -> HashSet<Id, Fast> {
         self.entries
