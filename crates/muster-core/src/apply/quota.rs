@@ -104,6 +104,20 @@ impl Core {
         }
     }
 
+    /// Rejects one more job if it exceeds the tenant's enqueue rate, regardless of the other quotas.
+    pub(crate) fn check_enqueue_rate(&self, tenant: TenantRef) -> Result<(), Refusal> {
+        let owner = &self.tenants[tenant];
+        let quota = Quota {
+            enqueue_rate: owner.row.settings.quota.enqueue_rate,
+            ..Quota::default()
+        };
+        let admitted = quota.admit(&mut owner.quota_use(), (0, 0), 0, self.meta.now);
+        admitted.map_err(|excess| Refusal::QuotaExceeded {
+            tenant: owner.row.name.clone(),
+            excess,
+        })
+    }
+
     /// Consumes an enqueue rate token for an accepted job. The usage of the job and byte quotas is derived from the
     /// live jobs instead.
     pub(crate) fn take_enqueue_token(&mut self, tenant: TenantRef) {

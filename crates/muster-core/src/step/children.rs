@@ -10,14 +10,12 @@ use crate::jobs::job::{JobError, JobRow, JobSpec, JobState};
 use crate::jobs::order::NO_ORDER;
 use crate::protocol::ids::{JobId, Name};
 use crate::protocol::reply::Refusal;
-use crate::ranges::CHILD_DEPTH_MAX;
+use crate::ranges::{CHILD_DEPTH_MAX, STEPS_BYTES_MAX};
 use crate::tenants::quota::QuotaBound;
 use crate::unique::OnConflict;
 
 /// The maximum number of child jobs that one log entry cancels because their parents have finished.
 const ORPHANS_MAX: usize = 1_000;
-/// The maximum length of a child's error message in its parent's step, in bytes.
-const MESSAGE_MAX: usize = 1 << 10;
 
 impl Step {
     /// Completes the step with the outcome of its finished child, in a job whose steps have `used` bytes.
@@ -25,9 +23,14 @@ impl Step {
         if let StepSource::Child { state, .. } = &mut self.source {
             *state = Some(child.state);
         }
+        // A message is not truncated, because it may be encrypted.
+        let fits = |message: &&str| used + message.len() <= STEPS_BYTES_MAX;
         let cause = |class: &str, message: &str| JobError {
             class: class.into(),
-            message: message[..message.floor_char_boundary(MESSAGE_MAX)].into(),
+            message: Some(message)
+                .filter(fits)
+                .unwrap_or("(omitted: the job's steps are full)")
+                .into(),
             details: "".into(),
         };
         match (child.state, &child.error) {
@@ -74,7 +77,10 @@ impl Core {
         if children.is_empty() {
             return Ok(());
         }
-        let ancestors: Vec<JobRef> = self.ancestors(parent).take(CHILD_DEPTH_MAX + 1).collect();
+        let ancestors = self.ancestors(parent, |number, step| {
+            let is_detached = matches!(step.source, StepSource::Child { detached: true, .. });
+            !is_detached || self.jobs[number].is_suspended_on(step)
+        });
         if ancestors.len() > CHILD_DEPTH_MAX {
             let given = format!("nested {} levels deep", ancestors.len());
             let allowed = format!("at most {CHILD_DEPTH_MAX} levels");
@@ -94,18 +100,23 @@ impl Core {
             }
         }
         match self.first_refusal(children, None) {
-            Some((_, refusal)) if !self.may_exceed_quota(parent, children, &refusal) => Err(refusal),
-            _ => Ok(()),
+            None => Ok(()),
+            Some((_, refusal)) if children.len() == 1 && self.may_exceed_quota(parent, &refusal) => {
+                self.check_enqueue_rate(self.tenant_of_job(parent))
+            }
+            Some((_, refusal)) => Err(refusal),
         }
     }
 
-    /// Returns a job and the live jobs above it, up to the first one that is detached or has no parent.
-    fn ancestors(&self, job: JobRef) -> impl Iterator<Item = JobRef> {
-        std::iter::successors(Some(job), |number| {
-            let spec = &self.jobs[*number].spec;
-            spec.owning_parent()?;
-            self.live_number(self.steps.parents_of(spec.id).next()?.0)
-        })
+    /// Returns a job and its live ancestors, for as long as `follows` accepts an ancestor and its pending step. The list
+    /// ends one level beyond the maximum depth.
+    fn ancestors(&self, job: JobRef, follows: impl Fn(JobRef, &Step) -> bool) -> Vec<JobRef> {
+        let chain = std::iter::successors(Some(job), |number| {
+            let key = self.steps.parents_of(self.jobs[*number].spec.id).next()?;
+            let (parent, step) = self.live_number(key.0).zip(self.steps.get(key))?;
+            follows(parent, step).then_some(parent)
+        });
+        chain.take(CHILD_DEPTH_MAX + 1).collect()
     }
 
     /// Rejects a child that could start only after `ancestor`, which is waiting for it, has finished.
@@ -134,14 +145,14 @@ impl Core {
 
     /// Returns whether a job may start its only open child although the tenant's quota or share of memory is full.
     /// Otherwise, parents that fill the quota would all wait for children that can never be accepted.
-    fn may_exceed_quota(&self, parent: JobRef, children: &[JobSpec], refusal: &Refusal) -> bool {
+    fn may_exceed_quota(&self, parent: JobRef, refusal: &Refusal) -> bool {
         let is_full = match refusal {
             Refusal::QuotaExceeded { excess, .. } => excess.bound != QuotaBound::EnqueueRate && excess.retry_after != 0,
             Refusal::MemoryFull(_) => !self.is_memory_exhausted(),
             _ => false,
         };
         is_full
-            && matches!(children, [only] if only.owning_parent().is_some())
+            && self.ancestors(parent, |_, _| true).len() <= CHILD_DEPTH_MAX
             && self.steps.totals(self.jobs[parent].spec.id).open_children == 0
     }
 

@@ -26,6 +26,11 @@ impl Job {
     pub(crate) fn is_suspended(&self) -> bool {
         self.rare.as_ref().is_some_and(|rare| rare.awaited_steps > 0)
     }
+
+    /// Returns whether the job is suspended, and `step` is one of the steps that it waits or waited for.
+    pub(super) fn is_suspended_on(&self, step: &Step) -> bool {
+        self.is_suspended() && step.awaited_by == self.suspensions()
+    }
 }
 
 impl Core {
@@ -122,11 +127,8 @@ impl Core {
     /// Returns the pending steps that a job is suspended on.
     pub(super) fn awaited_steps(&self, number: JobRef) -> impl Iterator<Item = &Step> {
         let job = &self.jobs[number];
-        let is_awaited = |step: &&Step| job.is_suspended() && step.awaited_by == job.suspensions();
-        self.steps
-            .of(job.spec.id)
-            .filter(is_awaited)
-            .filter(|step| step.is_pending())
+        let steps = self.steps.of(job.spec.id);
+        steps.filter(|step| step.is_pending() && job.is_suspended_on(step))
     }
 
     /// Completes the earliest timer that a job is suspended on, and returns whether there was one.

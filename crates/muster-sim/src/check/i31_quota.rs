@@ -91,7 +91,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                         parent_of.insert(job.job, parent.job);
                         let open = open_children.entry(parent.job).or_default();
                         *open += 1;
-                        if *open == 1 && !parent.detached {
+                        if *open == 1 {
                             continue;
                         }
                     }
@@ -240,13 +240,13 @@ mod tests {
             check,
             &[
                 &|history| run_handler(history, vec![quota(1, 0, 0), child(10, false), child(11, false)]),
-                &|history| run_handler(history, vec![quota(1, 0, 0), child(10, true)]),
+                &|history| run_handler(history, vec![quota(1, 0, 0), child(10, true), child(11, true)]),
                 &|history| run_handler(history, vec![bytes_max(), changed(large.clone()), accepted(id(10), 0)]),
             ],
         );
         accept(check, &|history| {
             let end = ended(id(10), JobState::Succeeded);
-            run_handler(history, vec![quota(1, 0, 0), child(10, false), end, child(11, false)]);
+            run_handler(history, vec![quota(1, 0, 0), child(10, false), end, child(11, true)]);
         });
     }
 

@@ -76,10 +76,8 @@ async fn open(context: &Context, name: &str, wait: Wait) -> Result<AnyStep, JobE
         Wait::Signal { timeout, .. } => any_step(context.listen(name, Some(Duration::from_millis(timeout))).await?),
         Wait::Child { depth, seed, detached } => {
             let spec = PROFILE.child(context.tenant(), depth, seed, now_ms(), &mut Rng::new(seed));
-            // A detached child may not exceed a quota, so parents that fill the quota would be snoozed forever.
-            let has_quota = PROFILE.managed_tenants.contains(&context.tenant());
             let child = child_job(&spec);
-            let child = if detached && !has_quota { child.detach() } else { child };
+            let child = if detached { child.detach() } else { child };
             any_step(context.start_with(name, child).await?)
         }
     })

@@ -111,9 +111,42 @@ fn nesting_is_limited() {
 fn only_one_open_child_may_exceed_the_quota() {
     let mut bed = running(job(1));
     bed.jobs_max(1);
-    assert!(error_of(bed.start(1, "detached", job(2), true)).contains("jobs_max"));
-    assert!(matches!(bed.start(1, "a", job(2), false), Reply::Steps(_)));
+    assert!(matches!(bed.start(1, "a", job(2), true), Reply::Steps(_)));
     assert!(error_of(bed.start(1, "b", job(3), false)).contains("jobs_max"));
     bed.end(2, succeeded());
     assert!(matches!(bed.start(1, "b", job(3), false), Reply::Steps(_)));
+}
+
+#[test]
+fn chain_of_detached_children_exceeds_the_quota_only_to_the_maximum_depth() {
+    let mut bed = running(job(1));
+    bed.jobs_max(1);
+    let deepest = CHILD_DEPTH_MAX as u128 + 1;
+    for parent in 1..deepest {
+        assert!(matches!(
+            bed.start(parent, "child", job(parent + 1), true),
+            Reply::Steps(_)
+        ));
+    }
+    assert!(error_of(bed.start(deepest, "child", job(99), true)).contains("jobs_max"));
+}
+
+#[test]
+fn child_beyond_the_quota_is_still_subject_to_the_enqueue_rate() {
+    let mut bed = Harness::new();
+    let (count, period, burst) = (1, 60_000, 1);
+    let mut settings = TenantSettings::default();
+    (settings.quota.jobs_max, settings.quota.enqueue_rate) = (1, Some(RateLimit { count, period, burst }));
+    bed.set_tenant("default", settings);
+    bed.open(1, 9);
+    bed.enqueue(job(1));
+    assert!(error_of(bed.start(1, "a", job(2), false)).contains("enqueue_rate"));
+}
+
+#[test]
+fn awaited_detached_child_cannot_start_a_job_with_the_key_of_its_parent() {
+    let mut bed = running(strict(job(1)));
+    bed.start(1, "child", job(2), true);
+    bed.await_steps(1, vec![named("child")], 1);
+    assert!(error_of(bed.start(2, "a", strict(job(3)), false)).contains("which its ancestor"));
 }
