@@ -8,7 +8,7 @@ use super::row::{Step, StepSource, StepState};
 use crate::apply::out_of_range;
 use crate::collections::refs::JobRef;
 use crate::core::Core;
-use crate::jobs::job::{JobRow, JobSpec, JobState};
+use crate::jobs::job::{JobError, JobRow, JobSpec, JobState};
 use crate::protocol::ids::JobId;
 use crate::protocol::reply::Refusal;
 use crate::ranges::OutOfRange;
@@ -57,7 +57,8 @@ impl JobSpec {
     }
 
     /// Updates the step of one of the [`JobSpec::unsettled_children`]. `latest` is the child, or its most recent
-    /// redrive, unless it is no longer retained. A live or succeeded job is adopted, and any other is started again.
+    /// redrive, unless it is no longer retained. A live or succeeded job is adopted, and a failed one is started again.
+    /// If the outcome is unknown, the step fails, so that only a further redrive can repeat the child's work.
     pub fn settle_child(&mut self, child: JobId, latest: Option<&JobRow>) {
         let steps = self.inherited_steps();
         let used = steps
@@ -69,6 +70,10 @@ impl JobSpec {
             return;
         };
         let steps = &mut self.extras.get_or_insert_default().steps;
+        let was_fatal = steps[at].is_fatal;
+        if latest.is_none() && !was_fatal {
+            return steps[at].fail(not_retained(child));
+        }
         let Some(latest) = latest.filter(|job| !job.state.is_redrivable()) else {
             steps.remove(at);
             return;
@@ -82,7 +87,21 @@ impl JobSpec {
         if latest.state == JobState::Succeeded {
             step.finish_with(latest, used);
             step.completed_at = latest.ended_at;
+            // A result that is still too large would kill the job again.
+            step.is_fatal = was_fatal && step.state == StepState::Failed;
         }
+    }
+}
+
+fn not_retained(child: JobId) -> JobError {
+    let message = format!(
+        "the child job {child} finished after its parent and is no longer retained, so it may have succeeded; to run \
+         it again, redrive the parent once more"
+    );
+    JobError {
+        class: "ChildNotRetained".into(),
+        message: message.into(),
+        details: "".into(),
     }
 }
 

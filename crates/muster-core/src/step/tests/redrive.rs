@@ -100,3 +100,31 @@ fn retry_of_a_succeeded_job_inherits_no_steps() {
     bed.end(1, succeeded());
     assert_eq!(bed.ended(1).redriven(JobId(11), 1, u64::MAX, LEVEL_MAX).extras, None);
 }
+
+#[test]
+fn child_with_an_unknown_outcome_is_not_started_again() {
+    let mut bed = running(job(1));
+    bed.start(1, "charge", job(2), true);
+    bed.end(1, failed(false, 0));
+    let old = bed.ended(1);
+    bed.end(2, succeeded());
+    redrive(&mut bed, &old, &[], |_| {});
+    assert_eq!(
+        &*bed.step(11, &named("charge")).error.unwrap().class,
+        "ChildNotRetained"
+    );
+}
+
+#[test]
+fn child_whose_result_was_too_large_is_started_again() {
+    let mut bed = running(job(1));
+    bed.call(1, "export", job(2));
+    let result = vec![0; ranges::STEP_BYTES_MAX + 1].into();
+    bed.end(2, AttemptOutcome::Succeeded { result });
+    let child = bed.ended(2);
+    let (error, steps) = (JobError::default(), vec!["export".into()]);
+    bed.end(1, AttemptOutcome::StepsFailed { error, steps });
+    let old = bed.ended(1);
+    redrive(&mut bed, &old, &[child], |_| {});
+    assert_eq!(bed.step_names(11), [""; 0]);
+}
