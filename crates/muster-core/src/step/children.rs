@@ -6,7 +6,7 @@ use crate::apply::out_of_range;
 use crate::batch::Entrance;
 use crate::collections::refs::JobRef;
 use crate::core::Core;
-use crate::jobs::job::{JobError, JobRow, JobSpec, JobState};
+use crate::jobs::job::{JobError, JobRow, JobSpec, JobState, OrderingKey, OrderingPolicy};
 use crate::jobs::order::NO_ORDER;
 use crate::protocol::ids::{JobId, Name};
 use crate::protocol::reply::Refusal;
@@ -87,17 +87,10 @@ impl Core {
             return Err(out_of_range("steps.child.job", given, &allowed));
         }
         for child in children {
-            if child
-                .unique()
-                .is_some_and(|unique| unique.on_conflict != OnConflict::Reject)
-            {
-                let field = "steps.child.job.unique.on_conflict";
-                let allowed = "reject, because the step needs a job of its own";
-                return Err(out_of_range(field, "another policy", allowed));
-            }
             for ancestor in &ancestors {
                 self.check_deadlock(*ancestor, child)?;
             }
+            check_options(child)?;
         }
         match self.first_refusal(children, None) {
             None => Ok(()),
@@ -186,4 +179,32 @@ impl Core {
             }
         }
     }
+}
+
+/// Rejects the options that a child job cannot have. The parent's redrive replaces a dead child, which would still hold
+/// its strict ordering key and count as a failure of its batch.
+fn check_options(child: &JobSpec) -> Result<(), Refusal> {
+    let is_owned = child.owning_parent().is_some();
+    let is_strict = |ordering: &OrderingKey| ordering.policy == OrderingPolicy::Strict;
+    let (field, value, allowed) = if child
+        .unique()
+        .is_some_and(|unique| unique.on_conflict != OnConflict::Reject)
+    {
+        (
+            "unique.on_conflict",
+            "another policy",
+            "reject, because the step needs a job of its own",
+        )
+    } else if is_owned && child.ordering.as_deref().is_some_and(is_strict) {
+        ("ordering_policy", "strict", "skip-dead, unless the child is detached")
+    } else if is_owned && child.batch().is_some() {
+        (
+            "batch",
+            "given",
+            "no value, unless the child is detached; add the parent to the batch instead",
+        )
+    } else {
+        return Ok(());
+    };
+    Err(out_of_range(&format!("steps.child.job.{field}"), value, allowed))
 }

@@ -237,9 +237,7 @@ impl Api {
     async fn batch_retry_obstacle(&self, row: &BatchRow, deadline: Instant) -> Result<Option<&'static str>, Error> {
         Ok(Some(match self.count_retryable(row, 1, deadline).await {
             Ok(0) if row.counts.failed() == 0 => "none of its jobs is dead or expired",
-            Ok(0) => {
-                "its failed jobs are no longer retained, were already redriven, or belong to a cancelled batch or a parent job"
-            }
+            Ok(0) => "its failed jobs are no longer retained, were already redriven, or belong to a cancelled batch",
             Ok(_) => return Ok(None),
             Err(Error::Refused(Refusal::BatchCancelled(id))) if id == row.id => "it was cancelled",
             Err(Error::Refused(Refusal::BatchCancelled(_))) => "an enclosing batch was cancelled",
@@ -247,9 +245,9 @@ impl Api {
         }))
     }
 
-    /// Counts up to `limit` jobs that a retry of the batch would redrive: failed jobs that are still in the history, not
-    /// in a cancelled nested batch and not owned by a parent. If a limited number of reads cannot examine them all,
-    /// returns an upper bound. Fails if the batch or an enclosing batch is cancelled.
+    /// Counts up to `limit` jobs that a retry of the batch would redrive: failed jobs that are still in the history and
+    /// not in a cancelled nested batch. If a limited number of reads cannot examine them all, returns an upper bound.
+    /// Fails if the batch or an enclosing batch is cancelled.
     async fn count_retryable(&self, row: &BatchRow, limit: u64, deadline: Instant) -> Result<u64, Error> {
         let (tenant, failed) = (row.tenant, row.counts.failed().min(limit));
         let is_cancelled = |id: JobId| {
@@ -263,10 +261,8 @@ impl Api {
             return Err(Refusal::BatchCancelled(*id).into());
         }
         let is_skipped = |spec: &JobSpec| {
-            spec.owning_parent().is_some()
-                || spec
-                    .batch()
-                    .is_some_and(|membership| membership.batches().any(is_cancelled))
+            spec.batch()
+                .is_some_and(|membership| membership.batches().any(is_cancelled))
         };
         let (mut found, mut cursor) = (0, None);
         for _ in 0..COUNT_PAGES_MAX {

@@ -86,15 +86,19 @@ fn child_that_needs_a_key_of_its_ancestor_is_rejected() {
     );
     assert!(error_of(bed.start(2, "a", keyed(3, OnConflict::Reject), false)).contains("unique key \"k\", which its"));
     assert!(error_of(bed.start(2, "a", keyed(3, OnConflict::Replace), false)).contains("on_conflict"));
-    let queue = "other".into();
-    bed.call(
-        2,
-        "a",
-        JobSpec {
-            queue,
-            ..strict(job(3))
-        },
-    );
+    let mut elsewhere = strict(job(3));
+    elsewhere.queue = "other".into();
+    assert!(error_of(bed.start(2, "a", elsewhere.clone(), false)).contains("ordering_policy is strict"));
+    assert!(matches!(bed.start(2, "a", elsewhere, true), Reply::Steps(_)));
+}
+
+#[test]
+fn child_cannot_join_a_batch_unless_it_is_detached() {
+    let mut bed = running(job(1));
+    let mut child = job(2);
+    child.put_in_batch(JobId(9), Entrance::Outside);
+    assert!(error_of(bed.start(1, "a", child.clone(), false)).contains("unless the child is detached"));
+    assert!(error_of(bed.start(1, "a", child, true)).contains("does not exist"));
 }
 
 #[test]
