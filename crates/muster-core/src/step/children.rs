@@ -174,7 +174,8 @@ impl Core {
             let Some(orphan) = self.steps.orphans.remove_first() else {
                 return;
             };
-            if let Some(number) = self.live_number(orphan.job) {
+            let is_owned = |number: &JobRef| !self.jobs[*number].spec.is_shared();
+            if let Some(number) = self.live_number(orphan.job).filter(is_owned) {
                 self.cancel_live(self.tenant_of_job(number), number, None);
             }
         }

@@ -64,14 +64,20 @@ impl Core {
             }),
             _ if let Some(number) = protected => Ok(UniqueDecision::Existed(self.existing(self.jobs[number].spec.id))),
             OnConflict::Replace | OnConflict::Debounce => Ok(match waiting {
-                // A job that has opened waits is in progress, even while it is suspended.
-                Some(number) if taken.next.is_some() || !self.steps.has_waits(self.jobs[number].spec.id) => {
+                Some(number) if taken.next.is_some() || self.accepts_new_payload(number) => {
                     UniqueDecision::Change(number)
                 }
                 _ => UniqueDecision::Accept { instead_of: None },
             }),
             OnConflict::Supersede => Ok(UniqueDecision::Accept { instead_of: waiting }),
         }
+    }
+
+    /// Returns whether a waiting job can take the payload of a later enqueue. A job that has opened waits is in progress,
+    /// even while it is suspended, and the parent of a step's child needs the result for its own payload.
+    fn accepts_new_payload(&self, number: JobRef) -> bool {
+        let spec = &self.jobs[number].spec;
+        !self.steps.has_waits(spec.id) && spec.parent_step().is_none()
     }
 
     /// Returns whether a running job was asked to stop, and therefore cannot stand in for a new enqueue.
@@ -98,7 +104,7 @@ impl Core {
     }
 
     /// Marks a job as shared if the enqueue `call`, which is merged into it because of its unique key, comes from
-    /// outside the job's batch or schedule. That batch or schedule then must not cancel the job.
+    /// outside the job's batch, schedule or parent, which then must not cancel the job.
     pub(crate) fn share_with(&mut self, job: JobId, call: &JobSpec) {
         let Some(number) = self.live_number(job).filter(|_| self.has(Feature::SharedJobs)) else {
             return;
@@ -106,7 +112,7 @@ impl Core {
         let own = &mut self.jobs[number].spec;
         let other_batch = (own.batch()).is_some_and(|place| call.batch().is_none_or(|of| of.batch != place.batch));
         let other_schedule = (own.run_of()).is_some_and(|(name, _)| call.run_of().is_none_or(|(of, _)| of != name));
-        if (other_batch || other_schedule) && !own.is_shared() {
+        if (other_batch || other_schedule || own.owning_parent().is_some()) && !own.is_shared() {
             Arc::make_mut(own).extras.get_or_insert_default().shared = true;
             self.mark_job(number);
         }

@@ -154,3 +154,17 @@ fn awaited_detached_child_cannot_start_a_job_with_the_key_of_its_parent() {
     bed.await_steps(1, vec![named("child")], 1);
     assert!(error_of(bed.start(2, "a", strict(job(3)), false)).contains("which its ancestor"));
 }
+
+#[test]
+fn enqueue_with_the_unique_key_of_a_child_neither_changes_it_nor_is_cancelled_with_it() {
+    let keyed = |id, policy| JobSpec {
+        kind: "unserved".into(),
+        ..unique(id, "k", Until::Finished, policy)
+    };
+    let mut bed = running(job(1));
+    bed.call(1, "child", keyed(2, OnConflict::Reject));
+    bed.one(Command::Enqueue(keyed(3, OnConflict::ReturnExisting).into()));
+    bed.enqueue(keyed(4, OnConflict::Replace));
+    bed.cancel(1);
+    assert_eq!(bed.row(2).spec.payload.data, "2");
+}
