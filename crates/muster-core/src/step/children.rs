@@ -14,7 +14,7 @@ use crate::ranges::{CHILD_DEPTH_MAX, STEPS_BYTES_MAX};
 use crate::tenants::quota::QuotaBound;
 use crate::unique::OnConflict;
 
-/// The maximum number of child jobs that one log entry cancels because their parents have finished.
+/// The number of jobs and steps after which one log entry stops cancelling the jobs whose parents have finished.
 const ORPHANS_MAX: usize = 1_000;
 
 impl Step {
@@ -170,10 +170,11 @@ impl Core {
 
     /// Cancels a limited number of the jobs whose parents have finished. The next `Tick` is due at once if any remain.
     pub(crate) fn cancel_orphans(&mut self) {
-        for _ in 0..ORPHANS_MAX {
-            let Some(orphan) = self.steps.orphans.remove_first() else {
-                return;
-            };
+        let mut removed = 0;
+        while removed < ORPHANS_MAX
+            && let Some(orphan) = self.steps.orphans.remove_first()
+        {
+            removed += 1 + self.steps.totals(orphan.job).rows;
             let is_owned = |number: &JobRef| !self.jobs[*number].spec.is_shared();
             if let Some(number) = self.live_number(orphan.job).filter(is_owned) {
                 self.cancel_live(self.tenant_of_job(number), number, None);

@@ -64,8 +64,7 @@ impl Core {
 
     /// Returns the position for the next step that a job opens or completes.
     pub(super) fn next_position(&self, job: JobId) -> u32 {
-        let positions = self.steps.of(job).map(|step| step.opened.max(step.position));
-        positions.max().unwrap_or(0) + 1
+        self.steps.totals(job).last_position + 1
     }
 
     /// Checks that a job may use `memory` more bytes for steps or signals.
@@ -163,20 +162,25 @@ impl Core {
     /// Returns the log index of the last change to a live job or its steps.
     pub(crate) fn last_change(&self, number: JobRef) -> LogIndex {
         let job = &self.jobs[number];
-        let steps = job.rare.iter().flat_map(|_| self.steps.of(job.spec.id));
-        steps.map(|step| step.index).fold(job.changed_index, LogIndex::max)
+        let steps = job
+            .rare
+            .as_ref()
+            .map_or(0, |_| self.steps.totals(job.spec.id).last_index);
+        job.changed_index.max(steps)
     }
 
-    /// Removes and returns the rows of a job's steps for which `is_removed` returns true. Their open child jobs are
-    /// cancelled at the end of the log entry, unless they are detached.
-    pub(crate) fn take_steps(
-        &mut self,
-        tenant: TenantRef,
-        job: JobId,
-        is_removed: impl Fn(&Step) -> bool,
-    ) -> Vec<Step> {
-        let removed = self.steps.of(job).filter(|step| is_removed(step));
-        let keys: Vec<Key> = removed.map(|step| key(job, &step.id())).collect();
+    /// Removes the function steps of a job whose payload is being replaced. Signals were sent to the job, so they stay.
+    pub(crate) fn keep_only_signals(&mut self, number: JobRef) {
+        let steps = self.take_steps(self.tenant_of_job(number), self.jobs[number].spec.id);
+        for signal in steps.into_iter().filter(|step| step.signal_number() != 0) {
+            self.put_step(number, signal);
+        }
+    }
+
+    /// Removes and returns the rows of a job's steps. Their open child jobs are cancelled at the end of the log entry,
+    /// unless they are detached.
+    fn take_steps(&mut self, tenant: TenantRef, job: JobId) -> Vec<Step> {
+        let keys: Vec<Key> = self.steps.of(job).map(|step| key(job, &step.id())).collect();
         let mut steps: Vec<Step> = keys.iter().filter_map(|key| self.steps.remove(key)).collect();
         steps.sort_by_key(Step::recorded);
         for step in &steps {
@@ -196,7 +200,7 @@ impl Core {
     /// Moves the steps of a job that has just finished into its row for the history. A succeeded job cannot be
     /// redriven, so it keeps no results.
     pub(crate) fn move_steps_to_row(&mut self, tenant: TenantRef, row: &mut JobRow) {
-        let mut steps = self.take_steps(tenant, row.spec.id, |_| true);
+        let mut steps = self.take_steps(tenant, row.spec.id);
         if row.state == JobState::Succeeded {
             row.steps.clear();
             for step in &mut steps {

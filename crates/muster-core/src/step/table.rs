@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::row::{OrphanRow, Step, StepId, StepRow, StepSource};
 use crate::jobs::timer::replicated;
 use crate::memory::TenantTotals;
-use crate::protocol::ids::{JobId, Name, TenantId, Timestamp};
+use crate::protocol::ids::{JobId, LogIndex, Name, TenantId, Timestamp};
 use crate::storage::rows::{Rows, Stored};
 
 /// The memory overhead of a step in bytes, excluding its text and result: its row, its index entries and its share of
@@ -32,6 +32,12 @@ pub(crate) struct Steps {
 /// Counts and sizes of one job's steps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Totals {
+    /// The number of steps and signals.
+    pub(super) rows: usize,
+    /// The greatest position. Like `last_index`, it never decreases, because a job's rows are removed all at once.
+    pub(super) last_position: u32,
+    /// The log index of the latest change.
+    pub(super) last_index: LogIndex,
     /// The number of steps that the handler has stored or opened.
     pub(super) steps: usize,
     /// The size of the steps other than signals.
@@ -52,6 +58,9 @@ impl Totals {
         let add = |total: &mut usize, applies: bool, amount: usize| {
             *total = total.wrapping_add_signed(sign * if applies { amount as isize } else { 0 });
         };
+        self.last_position = self.last_position.max(step.opened).max(step.position);
+        self.last_index = self.last_index.max(step.index);
+        add(&mut self.rows, true, 1);
         add(&mut self.steps, step.opened != 0, 1);
         add(&mut self.step_bytes, !is_signal, step.bytes());
         add(&mut self.signals, is_signal && step.envelope.is_some(), 1);
@@ -92,7 +101,7 @@ impl Index {
         let step = &row.step;
         let totals = self.totals.entry(row.job).or_default();
         totals.update(step, if is_present { 1 } else { -1 });
-        if *totals == Totals::default() {
+        if totals.rows == 0 {
             self.totals.remove(&row.job);
         }
         if is_present {

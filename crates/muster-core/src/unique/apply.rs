@@ -189,11 +189,11 @@ impl Core {
         let previous = job.state;
         let keeps_debug = self.has(Feature::MergeKeepsDebugMode) && job.spec.is_debug();
         let (id, lane, waited) = (job.spec.id, job.lane, previous == JobState::Available);
-        // The checkpoint and steps of earlier attempts belong to the old payload. Signals were sent to the job.
+        // The checkpoint and steps of earlier attempts belong to the old payload.
         if job.rare.is_some() {
             self.notes.forget_checkpoint(id);
             self.change_cold_fields(number, |rare| rare.steps = Vec::new());
-            self.take_steps(tenant, id, |step| step.signal_number() == 0);
+            self.keep_only_signals(number);
         }
         let snapshot = self.before_change(lane);
         self.unindex(number);

@@ -72,7 +72,7 @@ fn large_cascade_continues_in_the_next_tick() {
     bed.one(bed.open_command(2, steps.collect(), (10..).take(STEPS_MAX).map(unserved).collect()));
     bed.await_steps(2, vec![named("0")], 1);
     bed.end(1, succeeded());
-    assert_eq!((bed.core.live().total(), bed.tick()), (1, 0));
+    assert_eq!((bed.core.live().total(), bed.tick()), (STEPS_MAX as u64, 0));
     assert_eq!(bed.core.live().total(), 0);
 }
 
