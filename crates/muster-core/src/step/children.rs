@@ -1,5 +1,7 @@
 //! The child jobs that steps start: their admission, their results, and their cancellation with the parent.
 
+use bytes::Bytes;
+
 use super::row::{Step, StepSource};
 use super::table::Key;
 use crate::apply::out_of_range;
@@ -164,7 +166,14 @@ impl Core {
         self.steps.orphans.remove(&child.spec.id);
         let waiting: Vec<Key> = self.steps.parents_of(child.spec.id).cloned().collect();
         for key in waiting {
-            self.complete_step(&key, |step, used| step.finish_with(child, used));
+            let is_too_large = self.is_memory_exhausted() && !self.is_small(key.0, child.result.len());
+            self.complete_step(&key, |step, used| {
+                step.finish_with(child, used);
+                if is_too_large {
+                    step.result = Bytes::new();
+                    step.fail(memory_full(child));
+                }
+            });
         }
     }
 
@@ -209,4 +218,16 @@ fn check_options(child: &JobSpec) -> Result<(), Refusal> {
         return Ok(());
     };
     Err(out_of_range(&format!("steps.child.job.{field}"), value, allowed))
+}
+
+fn memory_full(child: &JobRow) -> JobError {
+    let message = format!(
+        "the cluster's memory was full when the child's result of {} bytes arrived; a redrive reads it from the history",
+        child.result.len()
+    );
+    JobError {
+        class: "MemoryFull".into(),
+        message: message.into(),
+        details: "".into(),
+    }
 }

@@ -20,6 +20,8 @@ use crate::ranges::{STEP_BYTES_MAX, STEPS_BYTES_MAX};
 /// The size of steps and signals that a job may store even if its tenant has used its share of the memory, because
 /// they help the job to finish.
 const BYTES_BEYOND_SHARE: u64 = 64 << 10;
+/// The size up to which a step's data is also exempt from the share, so that a job with large steps can still wait.
+const SMALL_STEP_BYTES: usize = 256;
 
 impl Step {
     /// Completes the step with `result`, or fails it if the result is too large for a job whose steps already have
@@ -67,10 +69,14 @@ impl Core {
         self.steps.totals(job).last_position + 1
     }
 
-    /// Checks that a job may use `memory` more bytes for steps or signals.
-    pub(super) fn check_step_memory(&self, number: JobRef, memory: u64) -> Result<(), Refusal> {
-        let used = self.steps.bytes_of(self.jobs[number].spec.id);
-        if used + memory <= BYTES_BEYOND_SHARE && !self.is_memory_exhausted() {
+    /// Returns whether a job may store `bytes` more bytes of step data even if its tenant has used its share of the memory.
+    pub(super) fn is_small(&self, job: JobId, bytes: usize) -> bool {
+        bytes <= SMALL_STEP_BYTES || self.steps.bytes_of(job) + bytes as u64 <= BYTES_BEYOND_SHARE
+    }
+
+    /// Checks that a job may use `memory` more bytes for steps or signals that have `bytes` bytes of data.
+    pub(super) fn check_step_memory(&self, number: JobRef, bytes: usize, memory: u64) -> Result<(), Refusal> {
+        if self.is_small(self.jobs[number].spec.id, bytes) && !self.is_memory_exhausted() {
             return Ok(());
         }
         let tenant = self.tenants[self.tenant_of_job(number)].row.id;

@@ -64,7 +64,7 @@ impl Core {
                 .ok_or(Refusal::StepKept { name: step.name });
         }
         self.check_step_limits(report.job, 1, step.bytes())?;
-        self.check_step_memory(number, step.memory())?;
+        self.check_step_memory(number, step.result.len(), step.memory())?;
         step.opened = self.next_position(report.job);
         let position = step.opened;
         self.record_step(number, step, position);

@@ -117,20 +117,20 @@ impl Core {
         let steps = || planned.iter().map(|planned| &planned.step);
         self.check_step_limits(self.jobs[number].spec.id, planned.len(), steps().map(Step::bytes).sum())?;
         let tenant = self.tenants[self.tenant_of_job(number)].row.id;
-        let mut memory = steps().map(Step::memory).sum();
+        let mut bytes = 0;
         for planned in planned {
             let StepSource::Event { name, key } = &planned.step.source else {
                 continue;
             };
             if let Some(event) = self.retained_event_for_step(number, planned) {
-                memory += event.bytes() as u64;
+                bytes += event.bytes();
             } else if self.steps.waiter_count(&(tenant, name.clone(), key.clone())) >= WAITERS_MAX {
                 let allowed = format!("an event for which fewer than {WAITERS_MAX} steps wait");
                 let given = format!("{name} with the key {key:?}");
                 return Err(out_of_range("steps.event", given, &allowed));
             }
         }
-        self.check_step_memory(number, memory)
+        self.check_step_memory(number, bytes, steps().map(Step::memory).sum::<u64>() + bytes as u64)
     }
 
     /// Returns the retained event that a new wait receives at once, unless its job has already received that event.

@@ -6,7 +6,7 @@ use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::protocol::ids::{JobId, Name};
 use crate::protocol::reply::{Refusal, Reply};
-use crate::ranges::{SIGNALS_BYTES_MAX, SIGNALS_MAX};
+use crate::ranges::{SIGNALS_BYTES_MAX, SIGNALS_MAX, STEP_BYTES_MAX, STEP_NAME_MAX};
 
 impl NewSignal {
     /// Returns the number under which a job with these steps has already stored this signal, if it has. Fails if the
@@ -44,7 +44,7 @@ impl Core {
         }));
         step.result = signal.payload.data;
         self.check_signal_limits(job, &step, is_awaited)?;
-        self.check_step_memory(number, step.memory())?;
+        self.check_step_memory(number, step.result.len(), step.memory())?;
         self.move_inline_steps(number);
         let signal_number = step.signal_number();
         self.record_step(number, step, self.next_position(job));
@@ -71,8 +71,8 @@ impl Core {
         }
     }
 
-    /// Checks the limits on a job's signals. A signal that the handler is waiting for is exempt from the limit on their
-    /// number, so that unwanted signals cannot displace it.
+    /// Checks the limits on a job's signals. A signal that the handler is waiting for may exceed them, so that unwanted
+    /// signals cannot displace it.
     fn check_signal_limits(&self, job: JobId, signal: &Step, is_awaited: bool) -> Result<(), Refusal> {
         let totals = self.steps.totals(job);
         if totals.signals >= SIGNALS_MAX && !is_awaited {
@@ -80,13 +80,9 @@ impl Core {
             let allowed = format!("a job with fewer than {SIGNALS_MAX} signals");
             return Err(out_of_range("id", given, &allowed));
         }
-        let bytes = totals.signal_bytes
-            + if is_awaited {
-                signal.result.len()
-            } else {
-                signal.bytes()
-            };
-        if bytes > SIGNALS_BYTES_MAX {
+        let bytes = totals.signal_bytes + signal.bytes();
+        let reserve = if is_awaited { STEP_BYTES_MAX + STEP_NAME_MAX } else { 0 };
+        if bytes > SIGNALS_BYTES_MAX + reserve {
             let given = format!("{bytes} bytes including the job's other signals");
             let allowed = format!("at most {SIGNALS_BYTES_MAX} bytes for all signals of a job");
             return Err(out_of_range("payload.data", given, &allowed));

@@ -168,3 +168,26 @@ fn enqueue_with_the_unique_key_of_a_child_neither_changes_it_nor_is_cancelled_wi
     bed.cancel(1);
     assert_eq!(bed.row(2).spec.payload.data, "2");
 }
+
+#[test]
+fn large_result_is_not_stored_while_memory_is_exhausted() {
+    let mut bed = running(job(1));
+    bed.start(1, "large", job(2), false);
+    bed.start(1, "small", job(3), false);
+    bed.memory_limit = 1;
+    let result = vec![0; 100_000].into();
+    bed.end(2, AttemptOutcome::Succeeded { result });
+    bed.end(3, succeeded());
+    assert_eq!(&*bed.step(1, &named("large")).error.unwrap().class, "MemoryFull");
+    assert_eq!(bed.step(1, &named("small")).result, "done");
+}
+
+#[test]
+fn job_with_large_steps_can_wait_beyond_the_memory_share() {
+    let mut bed = running(job(1));
+    bed.keep(1, "large", &"x".repeat(200_000));
+    bed.memory_limit = 230_000;
+    assert!(error_of(bed.keep(1, "more", &"x".repeat(1_000))).contains("memory_limit"));
+    bed.wait(1, "nap", NewWait::Sleep(5));
+    bed.call(1, "child", job(2));
+}

@@ -82,6 +82,8 @@ fn sizes_of_signals_are_limited() {
         );
     }
     assert!(error_of(bed.send(1, "big", "4", &largest)).contains("at most 1048576 bytes"));
+    bed.wait(1, "vote", receive(1, 0));
+    assert_eq!(bed.send(1, "vote", "5", &largest), signalled(1, false));
 }
 
 #[test]
