@@ -131,7 +131,7 @@ pub(crate) fn parent_step(spec: &JobSpec) -> Option<ParentStep> {
 
 pub(crate) fn command_effect(command: &StepCommand, reply: &Reply) -> Option<Effect> {
     match (command, reply) {
-        (StepCommand::Open(open), Reply::Steps(_)) => Some(Effect::StepsOpened {
+        (StepCommand::Open(open), Reply::Steps(_) | Reply::Done) => Some(Effect::StepsOpened {
             job: open.job.into(),
             fence: open.lease.fence(),
             children: open.children.iter().map(|child| child.id.into()).collect(),

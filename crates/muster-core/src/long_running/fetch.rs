@@ -14,6 +14,7 @@ use crate::protocol::command_size::session_bytes;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{LeaseId, Millis, Name, SessionId, Timestamp};
 use crate::protocol::reply::{Assignment, Refusal};
+use crate::step::Step;
 use crate::storage::row::SessionRow;
 use crate::workflow::ParentEnd;
 
@@ -174,7 +175,15 @@ impl Core {
 }
 
 fn data_bytes(job: &Assignment) -> u64 {
-    let steps: usize = job.steps.iter().map(|step| step.result.len()).sum();
+    // A step without an index was stored at a lower feature level, where only its result counts.
+    let step_bytes = |step: &Step| {
+        if step.index == 0 {
+            step.result.len()
+        } else {
+            step.encoded_bytes()
+        }
+    };
+    let steps: usize = job.steps.iter().map(step_bytes).sum();
     let parents: usize = job.parents.iter().map(ParentEnd::bytes).sum();
     job.spec.bytes() + job.spec.bytes_to_fetch() + (job.checkpoint.len() + steps + parents) as u64
 }

@@ -192,7 +192,7 @@ pub(crate) fn session_bytes(spec: &SessionSpec) -> usize {
 fn spec_bytes(spec: &JobSpec) -> usize {
     let options = &spec.options;
     let extras = spec.extras.as_ref().map_or(0, |extras| {
-        let steps: usize = extras.steps.iter().map(Step::bytes).sum();
+        let steps: usize = extras.steps.iter().map(Step::encoded_bytes).sum();
         let member = extras.member.as_ref();
         let member = member.map_or(0, |member| ID_BYTES + 8 + member.name.len() + 4 * member.parents.len());
         let batch = extras

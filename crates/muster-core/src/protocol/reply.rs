@@ -126,8 +126,8 @@ pub enum Reply {
         /// When the attempt times out; 0 means never.
         deadline: Timestamp,
     },
-    /// The reply to `StepCommand::Open`: the requested steps in the same order, followed by the job's other waits and
-    /// signals that completed after the requested position.
+    /// The reply to `StepCommand::Open`, with the result of [`crate::Core::steps_for_worker`]. If that is large, the
+    /// reply is `Done`, and the caller reads the steps from its own node.
     Steps(Vec<Step>),
     /// The reply to `StepCommand::Signal`.
     Signalled {

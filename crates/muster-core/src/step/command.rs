@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::row::{Step, check_data, check_name};
+use super::row::{Step, StepId, check_data, check_name};
 use crate::jobs::job::{JobSpec, Payload};
 use crate::protocol::command::Command;
 use crate::protocol::hash::digest;
@@ -57,6 +57,18 @@ pub struct NewStep {
     pub name: Name,
     /// The condition that completes the step.
     pub wait: NewWait,
+}
+
+impl NewStep {
+    /// Returns the id that the step has within its job.
+    pub fn id(&self) -> StepId {
+        let signal = match self.wait {
+            NewWait::Signal { number, .. } => number,
+            _ => 0,
+        };
+        let name = self.name.clone();
+        StepId { signal, name }
+    }
 }
 
 /// The condition that completes a new step. A timeout of 0 means none.

@@ -15,6 +15,9 @@ use crate::protocol::ids::{JobId, Millis, Timestamp};
 use crate::protocol::reply::{Refusal, Reply};
 use crate::ranges::{SIGNALS_MAX, STEP_WAIT_MAX, STEPS_MAX, WAITERS_MAX};
 
+/// The maximum size of the steps in a reply. The replies to thousands of commands travel between nodes in one message.
+const REPLY_BYTES_MAX: usize = 4 << 10;
+
 /// A wait that has been validated and does not exist yet.
 struct PlannedStep {
     step: Step,
@@ -54,7 +57,9 @@ impl Core {
         for (position, planned) in (self.next_position(open.job)..).zip(planned) {
             self.open_step(number, planned, position);
         }
-        Ok(Reply::Steps(self.steps_for_reply(open.job, &requested, open.after)))
+        let steps = self.steps_for_worker(open.job, &requested, open.after);
+        let is_small = steps.iter().map(Step::encoded_bytes).sum::<usize>() <= REPLY_BYTES_MAX;
+        Ok(if is_small { Reply::Steps(steps) } else { Reply::Done })
     }
 
     /// Validates a new wait, and returns its pending step and its child job, which it takes from `children`.
@@ -171,7 +176,7 @@ impl Core {
 
     /// Returns the requested steps, followed by the other waits and signals that completed after a position. A worker
     /// therefore always knows a prefix of the order of completion, and every replay of a race has the same winner.
-    fn steps_for_reply(&self, job: JobId, requested: &[StepId], after: u32) -> Vec<Step> {
+    pub fn steps_for_worker(&self, job: JobId, requested: &[StepId], after: u32) -> Vec<Step> {
         let own = requested.iter().filter_map(|id| self.steps.get(&key(job, id)));
         let is_news = |step: &&Step| step.position > after && step.source != StepSource::Function;
         let others = self.steps.of(job).filter(is_news);

@@ -8,6 +8,9 @@ use crate::jobs::timer::replicated;
 use crate::protocol::ids::{JobId, LogIndex, Name, TenantId, Timestamp};
 use crate::ranges::{OutOfRange, STEP_BYTES_MAX, STEP_NAME_MAX};
 
+/// An upper bound on the encoded size of a step's numbers, times and ids.
+const FIXED_BYTES: usize = 160;
+
 /// Identifies a step within its job.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StepId {
@@ -207,6 +210,11 @@ impl Step {
         };
         let envelope = self.envelope.as_deref();
         source + envelope.map_or(0, |envelope| envelope.id.len() + envelope.content_type.len())
+    }
+
+    /// Returns an upper bound on the step's encoded size in a command, reply or message.
+    pub fn encoded_bytes(&self) -> usize {
+        FIXED_BYTES + self.bytes() + self.description_bytes()
     }
 
     pub(super) fn is_pending(&self) -> bool {

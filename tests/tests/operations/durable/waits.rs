@@ -127,3 +127,13 @@ async fn recorded_error_replaces_the_result() {
     assert_eq!(record["state"], "STEP_STATE_FAILED");
     assert_eq!(record["error"], json!({ "class": "Declined", "message": "no funds" }));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn opening_a_wait_returns_a_large_signal() {
+    let (_server, node) = start().await;
+    let run = Run::begin(&node, "order").await;
+    let text = "x".repeat(100_000);
+    let signal = json!({ "id": run.id(), "name": "report", "payload": { "json": text } });
+    node.call("JobService/SignalJob", signal).await;
+    assert_eq!(run.open(&[receive("report", 1)]).await[0]["payload"]["json"], text);
+}

@@ -66,7 +66,7 @@ fn flood_of_signals_blocks_neither_steps_nor_an_awaited_signal() {
     );
     assert!(error_of(bed.send(1, "vote", "a", "")).contains("fewer than 1000 signals"));
     assert_eq!(bed.keep(1, "charge", "17"), Reply::Done);
-    bed.wait(1, "vote", receive(1, 0));
+    bed.one(bed.open_command(1, vec![("vote", receive(1, 0))], Vec::new()));
     assert_eq!(bed.send(1, "vote", "a", ""), signalled(1, false));
 }
 
@@ -82,7 +82,7 @@ fn sizes_of_signals_are_limited() {
         );
     }
     assert!(error_of(bed.send(1, "big", "4", &largest)).contains("at most 1048576 bytes"));
-    bed.wait(1, "vote", receive(1, 0));
+    bed.one(bed.open_command(1, vec![("vote", receive(1, 0))], Vec::new()));
     assert_eq!(bed.send(1, "vote", "5", &largest), signalled(1, false));
 }
 

@@ -191,3 +191,13 @@ fn suspensions_do_not_displace_failures_from_the_attempt_history() {
     let past = bed.row(1).past;
     assert_eq!((past.kept[1].end, past.left_out), (AttemptEnd::Failed, 11));
 }
+
+#[test]
+fn large_steps_are_left_out_of_the_reply() {
+    let mut bed = running(job(1));
+    bed.publish_paid(9, &"x".repeat(5_000), 60_000);
+    let open = bed.open_command(1, vec![("paid", event(0))], Vec::new());
+    assert_eq!(bed.one(open), Reply::Done);
+    let steps = bed.core.steps_for_worker(JobId(1), &[named("paid")], 0);
+    assert_eq!(steps[0].result.len(), 5_000);
+}

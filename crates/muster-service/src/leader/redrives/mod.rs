@@ -375,7 +375,7 @@ fn cost(spec: &JobSpec) -> usize {
         .map_or(0, |blob| (blob.bytes as usize).max(BYTES_MAX / COPIES_MAX));
     let steps = spec.extras.iter().flat_map(|extras| &extras.steps);
     let lookups = spec.unsettled_children().len() * (BYTES_MAX / CHILDREN_MAX);
-    spec.payload.data.len() + copied + steps.map(Step::bytes).sum::<usize>() + lookups
+    spec.payload.data.len() + copied + steps.map(Step::encoded_bytes).sum::<usize>() + lookups
 }
 
 fn shortened(text: &str) -> Name {

@@ -1,7 +1,8 @@
 //! Stores the outcomes of a running job's function steps, and opens its waits.
 
 use muster_core::{
-    Command, Feature, JobId, JobSpec, LeaseId, OpenSteps, Refusal, Reply, Step, StepCommand, StepReport,
+    Command, Feature, JobId, JobSpec, LeaseId, NewStep, OpenSteps, Refusal, Reply, Step, StepCommand, StepId,
+    StepReport,
 };
 use muster_proto::v1;
 
@@ -54,16 +55,26 @@ impl Api {
             (children, Some(permit))
         };
         let proposed: Vec<JobId> = children.iter().map(|spec| spec.id).collect();
+        let ids: Vec<StepId> = steps.iter().map(NewStep::id).collect();
+        let (lease, after) = (LeaseId::from_fence(request.fence), request.after_position);
         let command = StepCommand::Open(OpenSteps {
             tenant: caller.tenant.clone(),
             job,
-            lease: LeaseId::from_fence(request.fence),
+            lease,
             steps,
             children,
-            after: request.after_position,
+            after,
         });
         let steps = match self.propose(command.into(), caller.deadline).await? {
             Reply::Steps(steps) => steps,
+            Reply::Done => {
+                self.linearize(caller.deadline).await?;
+                let steps = self.raft().read(|core| core.steps_for_worker(job, &ids, after));
+                if steps.len() < ids.len() {
+                    return Err(Refusal::LeaseLost { job, lease }.into());
+                }
+                steps
+            }
             other => return Err(unexpected(&other)),
         };
         // A step that already existed keeps the child that it started earlier.
