@@ -271,6 +271,57 @@ def test_blocking_wait_does_not_deadlock_the_event_loop(app):
     assert "use the async variant" in run_once(app, handler, record("a")).failed.error.message
 
 
+def test_blocking_wait_does_not_spin_while_a_task_can_continue(app):
+    def respond(request, tenant):
+        yield 0.001
+        return workers_pb2.OpenStepsResponse(steps=[record("b"), record("a", state="succeeded", position=1)])
+
+    async def handler(job):
+        task = asyncio.create_task(job.asleep_for("a", 1))
+        await asyncio.sleep(0)
+        job.sleep_for("b", 1)
+        await task
+
+    define(app, handler)
+    app._connection.intercept = respond
+    execution = Execution(app, workers_pb2.LeasedJob(id="job", kind="parent", timeline=[record("a")]))
+    execution.run()
+    assert "use the async variant" in execution.report.failed.error.message
+
+
+@pytest.mark.parametrize("in_thread", [False, True])
+def test_handler_that_waits_for_its_suspended_task_is_cancelled(app, monkeypatch, in_thread):
+    monkeypatch.setattr("muster._suspension._UNWIND_SECONDS", 0, raising=False)
+
+    async def handler(job):
+        rested = asyncio.Event()
+
+        async def rest():
+            await (asyncio.to_thread(job.sleep_for, "a", 1) if in_thread else job.asleep_for("a", 1))
+            rested.set()
+
+        task = asyncio.create_task(rest())
+        await rested.wait()
+        await task
+
+    assert awaited(run_once(app, handler, record("a"))) == (["a"], 1)
+
+
+def test_cleanup_of_a_handler_that_receives_the_suspension_is_not_cancelled(app, monkeypatch):
+    monkeypatch.setattr("muster._suspension._UNWIND_SECONDS", 0, raising=False)
+    cleaned = []
+
+    async def handler(job):
+        try:
+            await job.asleep_for("a", 1)
+        finally:
+            for _ in range(10):
+                await asyncio.sleep(0)
+            cleaned.append(True)
+
+    assert (awaited(run_once(app, handler, record("a"))), cleaned) == ((["a"], 1), [True])
+
+
 @pytest.mark.parametrize(("compensates", "failed_steps"), [(False, ["a"]), (True, [])])
 def test_only_uncompensated_failure_is_reported_as_a_failed_step(app, pack, compensates, failed_steps):
     async def handler(job):

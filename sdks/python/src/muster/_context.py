@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextvars
 import logging
 import math
@@ -67,6 +68,8 @@ class Context(Waits):
     _is_grouped = False
     # The thread that calls the handler.
     _thread = 0
+    # The task of an async handler, until the handler exits.
+    _task: asyncio.Task[Any] | None = None
 
     def __init__(self, job: workers_pb2.LeasedJob, connection: Connection, sink: NoteSink) -> None:
         self._job = job

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import threading
 import traceback
@@ -71,9 +72,13 @@ async def aexecute(app: App, handler: Handler, context: Context) -> Any:
         with _observed(context), contextlib.ExitStack() as stack:
             if app._middleware:
                 _enter_middleware(app, context, stack)
+            context._task = asyncio.current_task()
             try:
                 return await handler.call(context)
             finally:
+                context._task = None
+                if context._step_state:
+                    context._step_state.suspension.stop_unwind_timer()
                 context._raise_if_suspended()
     finally:
         CURRENT.reset(token)

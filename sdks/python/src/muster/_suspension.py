@@ -27,6 +27,13 @@ StepKey: TypeAlias = tuple[str, int]
 # How long other branches have to make their next step call. A nested `asyncio.gather` needs about two iterations.
 _SETTLE_ITERATIONS = 16
 _SETTLE_THREAD_SECONDS = 0.05
+# How long an async handler has to exit after `Suspended` was raised in one of its other tasks or threads.
+_UNWIND_SECONDS = 5
+
+_BLOCKS_LOOP = (
+    "a blocking wait cannot run on the event loop while another step is in flight; "
+    "use the async variant, such as `await job.areceive(...)`"
+)
 
 
 @dataclass(eq=False)
@@ -37,6 +44,7 @@ class _Waiter:
     optional: int
     #: Set if the branch waits because the cluster cannot open its step yet.
     snoozed: pb.Snoozed | None
+    is_task: bool
     wakeup: Future[None] = field(default_factory=Future)
 
     @property
@@ -44,9 +52,8 @@ class _Waiter:
         return len(self.pending()) - self.optional
 
     def block(self) -> None:
-        if _current_task():
-            problem = "a blocking wait cannot run on the event loop while another step is in flight"
-            raise StepNotKept(f"{problem}; use the async variant, such as `await job.areceive(...)`")
+        if self.is_task:
+            raise StepNotKept(_BLOCKS_LOOP)
         self.wakeup.result()
 
     async def ablock(self) -> None:
@@ -82,6 +89,7 @@ class Suspension:
         self._activity = 0
         self._waiters: list[_Waiter] = []
         self._has_threads = False
+        self._unwind_timer: asyncio.TimerHandle | None = None
         #: The attempt's report, once it has been decided. Nothing that the handler does can change it.
         self.report: pb.AttemptReport | None = None
 
@@ -89,7 +97,18 @@ class Suspension:
         if self.report is not None:
             if task := _current_task():
                 _SuspensionFilter.install(task.get_loop())
+            if (handler := self._context._task) and handler is not task:
+                handler.get_loop().call_soon_threadsafe(self._start_unwind_timer)
             raise Suspended(f"job {self._context.id} continues later")
+
+    def _start_unwind_timer(self) -> None:
+        """A handler that awaits a queue or event of its suspended task never receives `Suspended`, so cancel it."""
+        if (handler := self._context._task) and not self._unwind_timer:
+            self._unwind_timer = handler.get_loop().call_later(_UNWIND_SECONDS, handler.cancel)
+
+    def stop_unwind_timer(self) -> None:
+        if self._unwind_timer:
+            self._unwind_timer.cancel()
 
     def note_call(self) -> None:
         """Records that a branch is making progress, or raises `Suspended` if it is too late for that."""
@@ -122,7 +141,7 @@ class Suspension:
 
     def wait(self, pending: Callable[[], list[StepKey]], optional: int, snoozed: pb.Snoozed | None = None) -> Op[None]:
         """Returns if a call of another branch reveals that enough steps have completed, and else raises `Suspended`."""
-        waiter, settled_at = _Waiter(pending, optional, snoozed), None
+        waiter, settled_at = _Waiter(pending, optional, snoozed, _current_task() is not None), None
         with self.lock:
             self._waiters.append(waiter)
         try:
@@ -139,12 +158,18 @@ class Suspension:
                 if settled_at is None:
                     yield Branch(waiter.block, waiter.ablock)
                 else:
-                    yield Branch(lambda: None, self._let_tasks_run)
+                    yield Branch(self._check_no_task_is_blocked, self._let_tasks_run)
                     if self._has_threads and self.report is None:
                         yield _SETTLE_THREAD_SECONDS
         finally:
             with self.lock:
                 self._waiters.remove(waiter)
+
+    def _check_no_task_is_blocked(self) -> None:
+        """A task that can continue postpones the suspension, but cannot run while this wait blocks its event loop."""
+        with self.lock:
+            if _current_task() and any(waiter.is_task and waiter.needed <= 0 for waiter in self._waiters):
+                raise StepNotKept(_BLOCKS_LOOP)
 
     async def _let_tasks_run(self) -> None:
         for _ in range(_SETTLE_ITERATIONS):
