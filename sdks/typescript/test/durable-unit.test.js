@@ -105,6 +105,26 @@ test("a wait that is never awaited opens before the job succeeds, and its error 
   }
 });
 
+test("extendBatch in a step's function does not block an attempt that another branch has ended", async () => {
+  const strict = defineJob("strict", { input: z.number().refine(async () => false) });
+  const { outcome, error, steps } = await run((job) => {
+    let resolve;
+    const ended = new Promise((done) => (resolve = done));
+    const extending = job.step("extend", async () => {
+      await ended;
+      await job.extendBatch([]);
+      return "extended";
+    });
+    void job.start("invalid", strict, 1);
+    const blocked = job.step("blocked", assert.fail);
+    // The second step finds the invalid child and interrupts the attempt as soon as this wait has opened.
+    const { opened } = job.sleepFor("later", 1);
+    void opened.then(() => setImmediate()).then(resolve);
+    return Promise.all([extending, blocked]);
+  });
+  assert.deepEqual([outcome, error.name, steps], ["permanent", "StepNotKept", { extend: "extended" }]);
+});
+
 test("a branch that awaits other work does nothing after the suspension, and continues in the replay", async (t) => {
   const warn = t.mock.method(process, "emitWarning", () => {});
   const effect = t.mock.fn(() => "done");

@@ -122,6 +122,28 @@ describe("durable functions", { concurrency: 4 }, () => {
     assert.deepEqual(await (await again.redrive({ fromStep: "a" })).result(WAIT), ["fine", "fine"]);
   });
 
+  test("awaiting an earlier child after a failure is not a compensation", async (t) => {
+    const [parent, part] = [defineJob("patient"), defineJob("patient.part")];
+    let broken = true;
+    void run(
+      t,
+      worker()
+        .handle(part, (name) => (broken && name === "a" ? Promise.reject(new Permanent("broken")) : name))
+        .handle(parent, async (_, job) => {
+          const [a, b] = ["a", "b"].map((name) => job.start(name, part, name));
+          try {
+            return await a;
+          } finally {
+            await b;
+          }
+        }),
+    );
+    const job = await muster.enqueue(parent, {});
+    assert.equal((await job.wait(WAIT)).state, "dead");
+    broken = false;
+    assert.equal(await (await job.redrive()).result(WAIT), "a");
+  });
+
   test("a rejected child fails only its own wait", async (t) => {
     const [parent, child] = [defineJob("deadlock", { orderingKey: "key" }), defineJob("deadlock.child")];
     const handler = async (_, job) => {

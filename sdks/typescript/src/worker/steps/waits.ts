@@ -96,6 +96,11 @@ export class Waits {
   };
 
   #begin(): void {
+    this.#checkCanWait();
+    this.#steps.noteCall();
+  }
+
+  #checkCanWait(): void {
     if (this.#steps.owner.isGrouped())
       throw notKept(Permanent, "A group handler cannot wait for a step; register the handler with handle()");
     if (this.#steps.insideFunction)
@@ -103,7 +108,6 @@ export class Waits {
         Permanent,
         "The function of a step cannot wait for another step; move the call out of the function",
       );
-    this.#steps.noteCall();
   }
 
   #named(name: string, type: StepTypeJson, describe: () => NewWait, output?: StandardSchemaV1): Wait {
@@ -163,7 +167,7 @@ export class Waits {
 
   /** Resolves when all waits are open and enough of them have completed. Throws if one could not be opened. */
   async #until(entries: Entry[], need: Need): Promise<void> {
-    this.#begin();
+    this.#checkCanWait();
     for (const entry of entries) entry.observed = true;
     await this.#steps.branches.wait(() => this.#blockedOn(entries, need));
     const failure = entries.find((entry) => entry.failure)?.failure;
