@@ -261,8 +261,10 @@ export class Attempt<State> implements JobContext<State> {
   };
 
   readonly extendBatch = (requests: readonly JobRequest[]): Promise<void> => {
-    const { branches } = this.#useSteps();
-    return branches.interruption ? branches.block() : branches.track(() => this.#extendBatch(requests));
+    const { branches, isFunctionRunning } = this.#useSteps();
+    // The caller may be a step's function, which must return before the attempt can end.
+    if (branches.interruption && !isFunctionRunning) return branches.block();
+    return branches.track(() => this.#extendBatch(requests));
   };
 
   stop(reason: StopReason): void {

@@ -43,7 +43,11 @@ export class Steps {
     this.opener = new Opener(owner, this.journal, this.branches);
   }
 
-  /** Notes a step call. A handler that makes one after a failure has compensated for that failure. */
+  get isFunctionRunning(): boolean {
+    return this.#runningFunctions > 0;
+  }
+
+  /** Notes a call that names a step. A handler that makes one after a failure has compensated for that failure. */
   noteCall(): void {
     this.#thrown.clear();
   }
@@ -99,7 +103,7 @@ export class Steps {
 
   /** Ends the waits inside step functions, which can neither complete nor suspend the job. */
   leaseLost(error: JobStopped): void {
-    if (this.#runningFunctions > 0) this.branches.discardWaiters(error);
+    if (this.isFunctionRunning) this.branches.discardWaiters(error);
   }
 
   /** Opens the remaining waits after the handler has returned or thrown. Throws if the attempt was interrupted. */
