@@ -304,6 +304,28 @@ async fn compensated_failure_is_not_marked_for_redrive() {
     );
 }
 
+#[tokio::test]
+async fn joined_wait_is_a_compensation_only_if_it_was_opened_after_the_failure() {
+    async fn both(context: Context) -> Result<String, JobError> {
+        let (first, second) = tokio::join!(context.call("a", Pack(1)), context.sleep_for("b", HOUR));
+        second?;
+        Ok(first?.to_string())
+    }
+    let at = |seconds: u64| Some((std::time::UNIX_EPOCH + Duration::from_secs(seconds)).into());
+    let mut flow = Flow::start(both).await;
+    for (opened, expected) in [(1, r#"dead ChildFailed ["a"]"#), (3, "dead ChildFailed []")] {
+        let failed = v1::StepRecord {
+            completed_at: at(2),
+            ..dead_child("a", 1)
+        };
+        let timer = v1::StepRecord {
+            opened_at: at(opened),
+            ..record(StepType::Timer, "b", 2)
+        };
+        assert_eq!(describe(flow.run(vec![failed, timer]).await), expected);
+    }
+}
+
 async fn book(context: Context) -> Result<String, JobError> {
     let full = async || Err::<String, _>(JobError::retry("no rooms").with_class("Full"));
     context.step_recording_errors("book", full).await

@@ -28,7 +28,10 @@ impl Context {
         waits.check_may_wait()?;
         let call = waits.begin_call()?;
         match self.steps().step_type(id) {
-            Some(stored) if stored == step_type => return Ok(()),
+            Some(stored) if stored == step_type => {
+                waits.discount_earlier_wait(id);
+                return Ok(());
+            }
             Some(stored) => return Err(mismatch(&id.name, stored, step_type)),
             None => waits.end_replay(),
         }

@@ -229,6 +229,15 @@ impl Waits {
         Ok(InFlight(self))
     }
 
+    /// Excludes a replayed wait from the number of step calls if it was opened before the last failure. It is then no
+    /// compensation, even if another branch of the handler replays it after that failure has been read.
+    pub(super) fn discount_earlier_wait(&self, id: &v1::StepId) {
+        let mut state = self.state.lock();
+        if state.timeline.precedes_failure(id) {
+            state.calls -= 1;
+        }
+    }
+
     pub(super) fn check_may_wait(&self) -> Result<(), JobError> {
         if IN_STEP_FUNCTION.try_with(|()| ()).is_ok() {
             let message = "the function of a step cannot open or await a wait; move the wait out of the step";

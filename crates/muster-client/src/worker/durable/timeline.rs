@@ -12,6 +12,8 @@ pub(super) struct Timeline {
     /// The greatest position among the records.
     position: u32,
     signals: HashMap<String, SignalNumbers>,
+    /// The time of the failure that the handler has read most recently.
+    failed_at: Option<prost_types::Timestamp>,
     /// True while a resumed handler is repeating the code that it ran before it was suspended.
     pub(super) is_replaying: bool,
 }
@@ -107,10 +109,21 @@ impl Timeline {
         let is_first = entry.is_new && !entry.is_read;
         entry.is_read = true;
         self.is_replaying &= !is_first;
+        if entry.record.state() == v1::StepState::Failed {
+            self.failed_at = entry.record.completed_at;
+        }
         if let Some(numbers) = self.signals.get_mut(&id.name) {
             numbers.released.remove(&id.signal_number);
         }
         Some((entry.record.clone(), is_first))
+    }
+
+    /// Returns true if the wait was opened before the failure that the handler has read most recently.
+    pub(super) fn precedes_failure(&self, id: &v1::StepId) -> bool {
+        let opened_at = self.get(id).and_then(|record| record.opened_at);
+        opened_at
+            .zip(self.failed_at)
+            .is_some_and(|(opened, failed)| (opened.seconds, opened.nanos) < (failed.seconds, failed.nanos))
     }
 
     /// Returns the ID for the handler's next wait for a signal with this name.
