@@ -30,7 +30,7 @@ impl Core {
         let number = self.leased_job(&open.tenant, open.job, open.lease)?;
         self.move_inline_steps(number);
         let (mut requested, mut ids) = (Vec::new(), BTreeSet::new());
-        let (mut planned, mut children) = (Vec::new(), Vec::new());
+        let (mut planned, mut children, mut unread) = (Vec::new(), Vec::new(), Vec::new());
         let mut specs = open.children.into_iter();
         for new in open.steps {
             let (step, child) = self.plan_step(new, &mut specs)?;
@@ -41,11 +41,15 @@ impl Core {
             }
             if let Some(known) = self.steps.get(&key(open.job, &id)) {
                 known.check_type(&step.step.source)?;
+                unread.extend((known.opened == 0).then(|| known.clone()));
             } else {
                 children.extend(child.map(|child| self.as_child_of_step(number, &step.step, child)));
                 planned.push(step);
             }
             requested.push(id);
+        }
+        if !unread.is_empty() {
+            self.check_step_limits(open.job, planned.len() + unread.len(), 0)?;
         }
         if !planned.is_empty() {
             self.check_new_steps(number, &planned)?;
@@ -53,6 +57,11 @@ impl Core {
         }
         for child in children {
             self.accept_child(child);
+        }
+        // A signal that arrived before its wait takes its place among the steps now, for a redrive from a step.
+        for mut signal in unread {
+            (signal.opened, signal.opened_at) = (self.next_position(open.job), self.meta.now.max(1));
+            self.put_step(number, signal);
         }
         for (position, planned) in (self.next_position(open.job)..).zip(planned) {
             self.open_step(number, planned, position);

@@ -19,6 +19,11 @@ impl Step {
         self.child().filter(|_| self.is_pending() || self.is_fatal)
     }
 
+    /// Returns whether both steps are signals with the same name, and this one has the lower number.
+    fn precedes_signal(&self, other: &Self) -> bool {
+        (1..other.signal_number()).contains(&self.signal_number()) && self.name == other.name
+    }
+
     fn is_inherited(&self) -> bool {
         let waits_for_message = matches!(self.source, StepSource::Event { .. } | StepSource::Signal { .. });
         !(self.is_fatal || (self.is_pending() && waits_for_message))
@@ -36,7 +41,8 @@ impl JobSpec {
     }
 
     /// Makes a redrive run again from the step with this name, by dropping that step and everything that was recorded
-    /// after it. If no step has the name, the first signal with that name is used.
+    /// after it. If no step has the name, the first signal with that name is used. If the handler never waited for that
+    /// signal, no step depends on it, and only the signals with that name are dropped.
     pub fn restart_from_step(&mut self, name: &str) -> Result<(), OutOfRange> {
         let steps = self.inherited_steps();
         let named = steps.iter().enumerate().filter(|(_, step)| &*step.name == name);
@@ -44,7 +50,14 @@ impl JobSpec {
             let allowed = format!("the name of one of the job's {} steps", steps.len());
             return Err(OutOfRange::new("from_step", format!("{name:?}"), &allowed));
         };
-        self.extras.get_or_insert_default().steps.truncate(first);
+        let is_unread = steps[first].signal_number() != 0 && steps[first].opened == 0;
+        let steps = &mut self.extras.get_or_insert_default().steps;
+        if is_unread {
+            steps.retain(|step| &*step.name != name);
+        } else {
+            let later = steps.split_off(first);
+            steps.retain(|step| !later.iter().any(|dropped| dropped.precedes_signal(step)));
+        }
         Ok(())
     }
 

@@ -116,7 +116,7 @@ pub struct Step {
     pub state: StepState,
     /// The reason why the step failed.
     pub error: Option<Box<JobError>>,
-    /// The position at which the handler stored or opened the step; 0 for a signal that arrived before its wait. One
+    /// The position at which the handler stored or opened the step; 0 for a signal that it has not waited for. One
     /// counter per job supplies this and `position`.
     pub opened: u32,
     /// The position at which the step completed; 0 while it is pending.
@@ -127,7 +127,7 @@ pub struct Step {
     pub index: LogIndex,
     /// The source of the step's result.
     pub source: StepSource,
-    /// When the handler opened the wait; 0 for a function, and for a signal that arrived before its wait.
+    /// When the handler opened the wait; 0 for a function, and for a signal that it has not waited for.
     pub opened_at: Timestamp,
     /// When the timer completes or the wait times out; 0 means never. See [`Step::due_at`].
     pub until: Timestamp,
@@ -225,7 +225,7 @@ impl Step {
         self.source == StepSource::Timer { wall_clock: true }
     }
 
-    /// Returns the position at which the step was first recorded.
+    /// Returns the position at which the handler reached the step, or else at which the signal arrived.
     pub(super) fn recorded(&self) -> u32 {
         if self.opened == 0 { self.position } else { self.opened }
     }

@@ -128,3 +128,21 @@ fn child_whose_result_was_too_large_is_started_again() {
     redrive(&mut bed, &old, &[child], |_| {});
     assert_eq!(bed.step_names(11), [""; 0]);
 }
+
+#[test]
+fn redrive_from_an_early_signal_keeps_the_steps_before_its_wait() {
+    for is_read in [true, false] {
+        let mut bed = running(job(1));
+        bed.send(1, "vote", "a", "no");
+        bed.send(1, "vote", "b", "never");
+        bed.keep(1, "charge", "17");
+        if is_read {
+            bed.wait(1, "vote", receive(1, 0));
+            bed.keep(1, "refund", "");
+        }
+        bed.end(1, failed(false, 0));
+        let old = bed.ended(1);
+        redrive(&mut bed, &old, &[], |spec| spec.restart_from_step("vote").unwrap());
+        assert_eq!(bed.step_names(11), ["charge"]);
+    }
+}
