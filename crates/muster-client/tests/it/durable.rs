@@ -326,6 +326,28 @@ async fn joined_wait_is_a_compensation_only_if_it_was_opened_after_the_failure()
     }
 }
 
+#[tokio::test]
+async fn wait_for_an_early_signal_is_opened_once() {
+    async fn approve(context: Context) -> Result<String, JobError> {
+        let approval = context.listen("approval", None).await?;
+        let reminder = context.timer("reminder", HOUR).await?;
+        // The signal loses the race, so `receive` continues the same wait.
+        context.race(&[&approval, &reminder]).await?;
+        Ok(context.receive("approval", None).await?.unwrap().id)
+    }
+    let mut flow = Flow::start(approve).await;
+    for opened_at in [None, Some(std::time::UNIX_EPOCH.into())] {
+        let approval = v1::StepRecord {
+            opened_at,
+            message_id: "early".into(),
+            ..record(StepType::Signal, "approval", 2)
+        };
+        let timeline = vec![approval, record(StepType::Timer, "reminder", 1)];
+        assert_eq!(describe(flow.run(timeline).await), "early");
+        assert_eq!(flow.opened().len(), 1);
+    }
+}
+
 async fn book(context: Context) -> Result<String, JobError> {
     let full = async || Err::<String, _>(JobError::retry("no rooms").with_class("Full"));
     context.step_recording_errors("book", full).await

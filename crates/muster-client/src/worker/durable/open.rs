@@ -27,7 +27,11 @@ impl Context {
         let waits = self.steps().waits();
         waits.check_may_wait()?;
         let call = waits.begin_call()?;
+        let is_unopened_signal = waits.timeline(|timeline| timeline.is_unopened_signal(id));
         match self.steps().step_type(id) {
+            // The cluster must record when the handler reached the signal, because a redrive from that signal discards
+            // the steps after this position.
+            Some(_) if is_unopened_signal => {}
             Some(stored) if stored == step_type => {
                 waits.discount_earlier_wait(id);
                 return Ok(());
@@ -42,6 +46,7 @@ impl Context {
         let error = match Box::pin(self.open_steps(steps)).await {
             Ok(records) => {
                 waits.merge(records);
+                waits.timeline(|timeline| timeline.mark_signal_opened(id));
                 return Ok(());
             }
             Err(error) => error,

@@ -1,6 +1,6 @@
 //! An attempt's view of its job's waits, signals and failed steps.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use muster_proto::v1;
 
@@ -12,6 +12,8 @@ pub(super) struct Timeline {
     /// The greatest position among the records.
     position: u32,
     signals: HashMap<String, SignalNumbers>,
+    /// The waits for signals that this attempt has opened.
+    opened_signals: HashSet<v1::StepId>,
     /// The time of the failure that the handler has read most recently.
     failed_at: Option<prost_types::Timestamp>,
     /// True while a resumed handler is repeating the code that it ran before it was suspended.
@@ -124,6 +126,20 @@ impl Timeline {
         opened_at
             .zip(self.failed_at)
             .is_some_and(|(opened, failed)| (opened.seconds, opened.nanos) < (failed.seconds, failed.nanos))
+    }
+
+    /// Returns true if the signal arrived before its wait, and no run of the handler has opened that wait yet.
+    pub(super) fn is_unopened_signal(&self, id: &v1::StepId) -> bool {
+        id.signal_number != 0
+            && !self.opened_signals.contains(id)
+            && self.get(id).is_some_and(|record| record.opened_at.is_none())
+    }
+
+    /// Records that this attempt has opened the wait for a signal. Other steps are ignored.
+    pub(super) fn mark_signal_opened(&mut self, id: &v1::StepId) {
+        if id.signal_number != 0 {
+            self.opened_signals.insert(id.clone());
+        }
     }
 
     /// Returns the ID for the handler's next wait for a signal with this name.
