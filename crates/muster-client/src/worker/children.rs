@@ -61,6 +61,9 @@ impl Context {
     /// If the attempt does not succeed, the child is not enqueued, so it is created exactly once however many times the
     /// handler runs. The child belongs to this job's tenant and batch. An attempt can have at most 10,000 children,
     /// with a total size of 16 MiB.
+    ///
+    /// Call this method outside [`Self::step`], because later runs skip a stored step. If a step has called it, the job
+    /// fails permanently instead of being suspended.
     pub fn enqueue_on_success<J: Job>(&self, job: &J) -> Result<(), JobError> {
         self.enqueue_on_success_with(NewJob::typed(job, Enqueue::new()).map_err(child_rejected)?)
     }
@@ -71,7 +74,9 @@ impl Context {
         self.children()
             .lock()
             .add(self.steps().codec(), self.tenant(), job)
-            .map_err(child_rejected)
+            .map_err(child_rejected)?;
+        self.steps().waits().note_follow_up();
+        Ok(())
     }
 
     /// Atomically adds up to 10,000 jobs to this job's batch, even if the batch is sealed.

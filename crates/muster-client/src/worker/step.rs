@@ -178,13 +178,18 @@ impl Context {
             stored
         } else {
             steps.waits.end_replay();
-            let result = IN_STEP_FUNCTION.scope((), run()).await.map_err(JobError::from);
+            // The function is called inside the scope, because it may do work before it returns its future.
+            let running = IN_STEP_FUNCTION.scope(name.to_owned(), async move { run().await });
+            let result = running.await.map_err(JobError::from);
             self.store_outcome(name, result, record_errors).await
         };
         reservation.is_stored = match &result {
             Ok(_) => true,
             Err(error) => error.step_failure().is_some_and(|failure| failure.name == name),
         };
+        if reservation.is_stored {
+            steps.waits.note_stored(name);
+        }
         result
     }
 

@@ -348,6 +348,27 @@ async fn wait_for_an_early_signal_is_opened_once() {
     }
 }
 
+#[tokio::test]
+async fn follow_up_in_a_step_fails_the_job_instead_of_suspending_it() {
+    async fn notify(context: Context) -> Result<String, JobError> {
+        let add = || std::future::ready(context.enqueue_on_success(&Pack(1)));
+        context.step("notify", add).await?;
+        nap(context).await
+    }
+    async fn outside(context: Context) -> Result<String, JobError> {
+        context.enqueue_on_success(&Pack(1))?;
+        nap(context).await
+    }
+    let mut flow = Flow::start(notify).await;
+    let outcome = flow.run(Vec::new()).await;
+    assert_eq!(describe(outcome.clone()), "dead CannotSuspend []");
+    assert!(error_message(outcome).starts_with(r#"step "notify" called"#));
+    let elapsed = vec![record(StepType::Timer, "nap", 2)];
+    assert_eq!(describe(flow.run(elapsed).await), "rested");
+    let mut flow = Flow::start(outside).await;
+    assert_eq!(describe(flow.run(Vec::new()).await), "1 of nap");
+}
+
 async fn book(context: Context) -> Result<String, JobError> {
     let full = async || Err::<String, _>(JobError::retry("no rooms").with_class("Full"));
     context.step_recording_errors("book", full).await

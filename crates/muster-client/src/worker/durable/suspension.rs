@@ -13,8 +13,8 @@ use super::timeline::Timeline;
 use crate::worker::failure::JobError;
 
 tokio::task_local! {
-    /// Set while the function of a step is being polled.
-    pub(in crate::worker) static IN_STEP_FUNCTION: ();
+    /// The name of the step whose function is being polled.
+    pub(in crate::worker) static IN_STEP_FUNCTION: String;
 }
 
 /// The waits of one attempt, and the step calls that delay its suspension.
@@ -42,6 +42,8 @@ struct State {
     postponement: Option<Box<JobError>>,
     /// The attempt's outcome, once it has been decided without the handler.
     interruption: Option<Box<JobError>>,
+    /// The steps whose functions have added a follow-up job in this attempt, and whether each step has been stored.
+    follow_up_steps: BTreeMap<String, bool>,
 }
 
 /// A branch of the handler that continues when `count` of `steps` have completed.
@@ -76,6 +78,16 @@ impl State {
             .into_iter()
             .map(|(name, signal_number)| v1::StepId { name, signal_number });
         Some(JobError::suspended(steps.collect(), count as u32))
+    }
+
+    /// Returns the error that replaces a suspension if the next run would skip a step that added a follow-up job.
+    fn lost_follow_up(&self) -> Option<JobError> {
+        let (name, _) = self.follow_up_steps.iter().find(|(_, is_stored)| **is_stored)?;
+        let message = format!(
+            "step {name:?} called `enqueue_on_success`, and that job would be lost because the step does not run again \
+            after a suspension; call `enqueue_on_success` outside the step, or use `start`"
+        );
+        Some(JobError::permanent(message).with_class("CannotSuspend"))
     }
 
     /// Returns the error for a wait that can no longer, or could never, suspend the job.
@@ -166,6 +178,7 @@ impl Waits {
     fn interrupt_if_unchanged(&self, version: u64) -> Option<JobError> {
         let mut state = self.state.lock();
         let outcome = state.outcome_if_idle().filter(|_| state.version == version)?;
+        let outcome = state.lost_follow_up().unwrap_or(outcome);
         state.interruption = Some(Box::new(outcome.clone()));
         Some(outcome)
     }
@@ -238,8 +251,23 @@ impl Waits {
         }
     }
 
+    /// Records that the calling step function, if any, has added a follow-up job.
+    pub(in crate::worker) fn note_follow_up(&self) {
+        if let Ok(name) = IN_STEP_FUNCTION.try_with(String::clone) {
+            self.state.lock().follow_up_steps.insert(name, false);
+        }
+    }
+
+    /// Records that a function step has been stored, so that later runs will not add its follow-up jobs.
+    pub(in crate::worker) fn note_stored(&self, name: &str) {
+        let mut state = self.state.lock();
+        if let Some(is_stored) = state.follow_up_steps.get_mut(name) {
+            *is_stored = true;
+        }
+    }
+
     pub(super) fn check_may_wait(&self) -> Result<(), JobError> {
-        if IN_STEP_FUNCTION.try_with(|()| ()).is_ok() {
+        if IN_STEP_FUNCTION.try_with(|_| ()).is_ok() {
             let message = "the function of a step cannot open or await a wait; move the wait out of the step";
             return Err(JobError::permanent(message).with_class("CannotSuspend"));
         }
