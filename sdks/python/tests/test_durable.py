@@ -370,3 +370,10 @@ def test_older_cluster_fails_the_attempt_with_advice(app, handler, code, field, 
 def test_redrive_from_a_step_is_not_sent_to_a_node_that_would_ignore_it(app, pack):
     with testing.record(app), pytest.raises(muster.NotDone, match=r"release 0\.4"):
         pack.enqueue(1).redrive(from_step="a")
+
+
+def test_astep_accepts_a_function_that_is_not_async(app):
+    async def handler(job):
+        return await job.astep("mail", lambda: "sent")
+
+    assert run(app, handler).steps == {"mail": "sent"}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import inspect
 import logging
 import math
 import numbers
@@ -11,7 +12,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Iterable
 from decimal import Decimal
-from typing import Any, Literal, Protocol, TypeAlias, TypeVar, cast
+from typing import Any, Literal, Protocol, TypeAlias, TypeVar, cast, overload
 
 from . import _json, _producer, _roundtrip, _tracing, _unset
 from . import _values as check
@@ -301,16 +302,28 @@ class Context(Waits):
                 return cast(T, steps.result(name, type))
         steps.raise_failure([steps.records[name, 0]])
 
+    @overload
     async def astep(
         self, name: str, function: Callable[[], Awaitable[T]], *, type: Any = Any, record_errors: bool = False
-    ) -> T:
-        """The async variant of `step`."""
+    ) -> T: ...
+
+    @overload
+    async def astep(
+        self, name: str, function: Callable[[], T], *, type: Any = Any, record_errors: bool = False
+    ) -> T: ...
+
+    async def astep(
+        self, name: str, function: Callable[[], Any], *, type: Any = Any, record_errors: bool = False
+    ) -> Any:
+        """The async variant of `step`. It calls `function` on the event loop, and awaits the result if it can."""
         steps = self._steps
         with steps.using((check.text("name", name, 128, 1), 0), jobs_pb2.STEP_TYPE_FUNCTION) as is_new:
             if is_new:
                 with steps.running_function():
                     try:
-                        result = await function()
+                        result = function()
+                        if inspect.isawaitable(result):
+                            result = await result
                     except Exception as error:
                         if not (record_errors and steps.is_recordable(error)):
                             raise
@@ -318,7 +331,7 @@ class Context(Waits):
                     else:
                         await arun(steps.keep_result(name, result, type))
             if name in steps.results:
-                return cast(T, steps.result(name, type))
+                return steps.result(name, type)
         steps.raise_failure([steps.records[name, 0]])
 
     def on_success(self, job: NewJob[Any]) -> None:
