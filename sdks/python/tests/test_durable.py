@@ -48,18 +48,20 @@ def run(app, handler, **situation):
     return testing.run(app, define(app, handler), **situation)
 
 
-def run_once(app, handler, *timeline, error=None):
-    """Runs a single attempt, in which the cluster rejects `OpenSteps` with `error`. Returns its report."""
+def run_once(app, handler, *timeline, error=None, opened=None, **lease):
+    """Runs a single attempt and returns its report. `OpenSteps` returns `opened(step)`, or fails with `error`."""
 
     def respond(request, tenant):
         yield 0.001
         if isinstance(request, workers_pb2.KeepStepRequest) and not request.HasField("error"):
             return workers_pb2.KeepStepResponse()
+        if opened:
+            return workers_pb2.OpenStepsResponse(steps=map(opened, request.steps))
         raise error
 
     define(app, handler)
     app._connection.intercept = respond
-    execution = Execution(app, workers_pb2.LeasedJob(id="job", kind="parent", timeline=timeline))
+    execution = Execution(app, workers_pb2.LeasedJob(id="job", kind="parent", timeline=timeline, **lease))
     execution.run()
     return execution.report
 
@@ -377,3 +379,24 @@ def test_astep_accepts_a_function_that_is_not_async(app):
         return await job.astep("mail", lambda: "sent")
 
     assert run(app, handler).steps == {"mail": "sent"}
+
+
+@pytest.mark.parametrize(
+    ("stored", "returned", "calls"), [(None, None, 1), (None, {"seconds": 3}, 1), ({"seconds": 3}, None, 0)]
+)
+def test_wait_for_an_early_signal_is_opened_once(app, stored, returned, calls):
+    requests = []
+
+    def signal(opened_at):
+        return record("go", "signal", "succeeded", signal_number=1, position=2, message_id="early", opened_at=opened_at)
+
+    def opened(step):
+        requests.append((step.name, step.signal.number))
+        return signal(returned)
+
+    def handler(job):
+        assert job.race([job.listen("go"), job.timer("first", 0)]).name == "first"
+        return job.receive("go").id
+
+    report = run_once(app, handler, record("first", state="succeeded", position=1), signal(stored), opened=opened)
+    assert (report.succeeded.result, requests) == (b'"early"', [("go", 1)] * calls)

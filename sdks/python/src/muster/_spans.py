@@ -95,8 +95,8 @@ class Spans:
         if record.child_id:
             attributes["muster.step.child_id"] = record.child_id
         end = record.completed_at.ToNanoseconds()
-        # A signal that arrived before its wait has no opening time.
-        start = record.opened_at.ToNanoseconds() or end
+        # A signal that arrived before its wait has no opening time, or one that is later than its arrival.
+        start = min(record.opened_at.ToNanoseconds() or end, end)
         span = self._tracer.start_span(
             f"{step_type(record.type)} {record.name}", attributes=attributes, start_time=start
         )

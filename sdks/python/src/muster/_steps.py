@@ -61,6 +61,8 @@ class Steps:
         #: Signals that the next wait for their name takes again, because their wait lost a race or was not opened.
         self.unread_signals: set[StepKey] = set()
         self._read: set[StepKey] = set()
+        # The waits that this run has opened or replayed.
+        self._opened: set[StepKey] = set()
         # Completed steps whose spans an earlier attempt has emitted.
         self._traced = {key for key, record in self.records.items() if record.position and not record.awaited}
         # Failures that the handler has not compensated, each with the failed steps of the call that raised it.
@@ -159,7 +161,7 @@ class Steps:
         """Opens a wait unless the job has it already."""
         self._check_can_wait(key[0])
         with self.using(key, type) as is_new:
-            if is_new:
+            if is_new or self._is_early_signal(key):
                 self._context.raise_if_stopped()
                 try:
                     with self.suspension.in_flight():
@@ -167,6 +169,11 @@ class Steps:
                 except ClusterError as error:
                     # Raising `Snooze` would let `except Exception` take a path that later replays do not take.
                     yield from self.suspension.wait(lambda: [key], 0, self._snooze_or_raise(key[0], error))
+            self._opened.add(key)
+
+    def _is_early_signal(self, key: StepKey) -> bool:
+        """Returns whether a signal has arrived but has no wait yet. `redrive --from-step` needs the wait's position."""
+        return key[1] > 0 and key not in self._opened and not self.records[key].HasField("opened_at")
 
     def take_signal_number(self, name: str) -> int:
         with self.suspension.lock:
