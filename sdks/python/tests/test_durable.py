@@ -400,3 +400,27 @@ def test_wait_for_an_early_signal_is_opened_once(app, stored, returned, calls):
 
     report = run_once(app, handler, record("first", state="succeeded", position=1), signal(stored), opened=opened)
     assert (report.succeeded.result, requests) == (b'"early"', [("go", 1)] * calls)
+
+
+@pytest.mark.parametrize("swallows", [False, True])
+def test_suspension_that_would_lose_a_follow_up_job_fails_the_job(app, pack, swallows):
+    def handler(job):
+        job.step("plan", lambda: job.on_success(pack.prepare(1)))
+        with contextlib.suppress(*[BaseException] * swallows):
+            job.sleep_for("rest", 1)
+
+    attempt = run(app, handler, check=False)
+    assert (attempt.outcome, type(attempt.exception).__name__) == ("dead", "StepNotKept")
+    assert "step 'plan' called on_success" in str(attempt.exception)
+
+
+@pytest.mark.parametrize("suspends", [False, True])
+def test_follow_up_job_that_is_not_lost_is_enqueued(app, pack, suspends):
+    def handler(job):
+        if suspends:
+            job.on_success(pack.prepare(1))
+            job.sleep_for("rest", 1)
+        else:
+            job.step("plan", lambda: job.on_success(pack.prepare(1)))
+
+    assert [child.kind for child in run(app, handler).children] == ["pack"]

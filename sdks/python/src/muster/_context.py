@@ -203,6 +203,8 @@ class Context(Waits):
 
     def _raise_if_suspended(self) -> None:
         if self._step_state:
+            if error := self._step_state.suspension.error:
+                raise error from None
             self._step_state.suspension.raise_if_decided()
 
     def _read_payload(self) -> tuple[bytes, str]:
@@ -289,7 +291,7 @@ class Context(Waits):
         with steps.using((check.text("name", name, 128, 1), 0), jobs_pb2.STEP_TYPE_FUNCTION) as is_new:
             if is_new:
                 self.raise_if_stopped()
-                with steps.running_function():
+                with steps.running_function(name):
                     try:
                         result = function()
                     except Exception as error:
@@ -319,7 +321,7 @@ class Context(Waits):
         steps = self._steps
         with steps.using((check.text("name", name, 128, 1), 0), jobs_pb2.STEP_TYPE_FUNCTION) as is_new:
             if is_new:
-                with steps.running_function():
+                with steps.running_function(name):
                     try:
                         result = function()
                         if inspect.isawaitable(result):
@@ -344,6 +346,8 @@ class Context(Waits):
             raise ChildRefused(str(error)) from None
         self._children.append(spec)
         self._children_bytes += spec.ByteSize()
+        if steps := self._step_state:
+            steps.with_follow_ups += steps.enclosing_steps()
 
     def _extend_batch(self, jobs: Iterable[NewJob[Any]]) -> Op[list[JobHandle[Any]]]:
         """Adds jobs to this job's batch immediately. They remain if the attempt fails, so give them a `key`."""

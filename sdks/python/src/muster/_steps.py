@@ -38,8 +38,8 @@ _REJECTED_RESULT_BYTES = (64 << 10) + 1
 _FULL = ("QUOTA_EXCEEDED", "MEMORY_FULL")
 _TEMPORARY_CODES = ("RESOURCE_EXHAUSTED", "UNAVAILABLE", "DEADLINE_EXCEEDED")
 
-#: The attempt whose step function is running in this thread or task.
-_IN_FUNCTION: contextvars.ContextVar[Steps | None] = contextvars.ContextVar("muster_step", default=None)
+#: The attempt and name of each step whose function is running in this thread or task, outermost first.
+_FUNCTIONS: contextvars.ContextVar[tuple[tuple[Steps, str], ...]] = contextvars.ContextVar("muster_steps", default=())
 
 
 class Steps:
@@ -60,6 +60,8 @@ class Steps:
         self._last_signals: dict[str, int] = {}
         #: Signals that the next wait for their name takes again, because their wait lost a race or was not opened.
         self.unread_signals: set[StepKey] = set()
+        #: The steps whose functions have called `on_success`.
+        self.with_follow_ups: list[str] = []
         self._read: set[StepKey] = set()
         # The waits that this run has opened or replayed.
         self._opened: set[StepKey] = set()
@@ -105,14 +107,28 @@ class Steps:
         return [record.name for record in self._uncompensated.get(exception, ())]
 
     @contextlib.contextmanager
-    def running_function(self) -> Iterator[None]:
+    def running_function(self, name: str) -> Iterator[None]:
         """Covers a step's function and the call that stores its outcome."""
         with self.suspension.in_flight():
-            token = _IN_FUNCTION.set(self)
+            token = _FUNCTIONS.set((*_FUNCTIONS.get(), (self, name)))
             try:
                 yield
             finally:
-                _IN_FUNCTION.reset(token)
+                _FUNCTIONS.reset(token)
+
+    def enclosing_steps(self) -> list[str]:
+        """Returns the names of the steps whose functions the caller is in."""
+        return [name for steps, name in _FUNCTIONS.get() if steps is self]
+
+    def lost_follow_up_error(self) -> StepNotKept | None:
+        """Returns an error if a stored step has added a follow-up job, which the next run would not add again."""
+        for name in self.with_follow_ups:
+            if name in self.results or (name, 0) in self.records:
+                return StepNotKept(
+                    f"step {name!r} called on_success, but the follow-up job would be lost because the job suspends "
+                    "and the step does not run again; call on_success outside the step, or use start"
+                )
+        return None
 
     def is_recordable(self, error: Exception) -> bool:
         return not self._context.stop_reason and not isinstance(error, Retry | Snooze | Throttled)
@@ -186,7 +202,7 @@ class Steps:
     def _check_can_wait(self, name: str) -> None:
         if self._context._is_grouped:
             raise StepNotKept(f"step {name!r} is a wait, but a group handler cannot suspend its jobs")
-        if _IN_FUNCTION.get() is self:
+        if self.enclosing_steps():
             raise StepNotKept(f"step {name!r} is a wait, but a step's function cannot wait; move it into the handler")
 
     def _open(self, step: workers_pb2.NewStep) -> Op[None]:

@@ -92,6 +92,8 @@ class Suspension:
         self._unwind_timer: asyncio.TimerHandle | None = None
         #: The attempt's report, once it has been decided. Nothing that the handler does can change it.
         self.report: pb.AttemptReport | None = None
+        #: Set with `report` if the job must not suspend. It is raised once `Suspended` has ended the handler.
+        self.error: StepNotKept | None = None
 
     def raise_if_decided(self) -> None:
         if self.report is not None:
@@ -186,6 +188,7 @@ class Suspension:
             report.suspended.count = count
             for name, number in dict.fromkeys(key for waiter in self._waiters for key in waiter.pending()):
                 report.suspended.steps.add(name=name, signal_number=number)
+        self.error = self._context._steps.lost_follow_up_error()
         self.report = report
         self.wake()
 
