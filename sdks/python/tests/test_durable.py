@@ -267,8 +267,10 @@ def test_blocking_wait_does_not_deadlock_the_event_loop(app):
     async def handler(job):
         task = asyncio.create_task(job.astep("slow", asyncio.Event().wait))
         await asyncio.sleep(0)
-        job.sleep_for("a", 1)
-        await task
+        try:
+            job.sleep_for("a", 1)
+        finally:
+            task.cancel()
 
     assert "use the async variant" in run_once(app, handler, record("a")).failed.error.message
 
@@ -424,3 +426,48 @@ def test_follow_up_job_that_is_not_lost_is_enqueued(app, pack, suspends):
             job.step("plan", lambda: job.on_success(pack.prepare(1)))
 
     assert [child.kind for child in run(app, handler).children] == ["pack"]
+
+
+@pytest.mark.parametrize(("error", "outcome"), [(ValueError(), "retrying"), (muster.Snooze(1), "snoozed")])
+def test_failure_lets_running_steps_finish_and_starts_no_others(app, error, outcome):
+    async def handler(job):
+        async def charge():
+            await asyncio.sleep(0.05)
+            return await job.astep("nested", lambda: 1)
+
+        async def healthy():
+            await job.astep("charge", charge)
+            await job.astep("ship", lambda: 2)
+
+        async def fail():
+            raise error
+
+        await asyncio.gather(job.asleep_for("rest", 1), healthy(), job.astep("fail", fail))
+
+    attempt = run(app, handler, check=False)
+    assert (attempt.outcome, attempt.exception, attempt.steps) == (outcome, error, {"nested": 1, "charge": 1})
+
+
+def test_failure_lets_a_step_of_another_thread_finish(app):
+    running, contexts = threading.Event(), []
+
+    def handler(job):
+        contexts.append(job)
+        threads.submit(job.step, "slow", lambda: running.set() or job.sleep(0.1))
+        assert running.wait(TIMEOUT)
+        raise ValueError
+
+    with ThreadPoolExecutor(1) as threads:
+        assert run_once(app, handler).HasField("failed")
+        assert list(contexts[0]._steps.results) == ["slow"]
+
+
+@pytest.mark.parametrize("stops", [False, True])
+def test_failure_waits_for_a_step_only_until_the_timeout_or_a_stop(app, stops):
+    async def handler(job):
+        if stops:
+            asyncio.get_running_loop().call_later(0.01, job._stop, "shutdown")
+        await asyncio.gather(job.astep("endless", asyncio.Event().wait), job.astep("fail", lambda: 1 / 0))
+
+    report = run_once(app, handler, time_left=None if stops else {"nanos": 100_000_000})
+    assert report.failed.error.message == "division by zero"

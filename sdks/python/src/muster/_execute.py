@@ -16,6 +16,7 @@ from ._context import CURRENT, Context
 from ._errors import InvalidArgument
 from ._handler import Handler
 from ._logs import DEBUG_LEVEL
+from ._ops import arun, run
 from ._outcomes import (
     Permanent,
     ResultInvalid,
@@ -62,6 +63,10 @@ def execute(app: App, handler: Handler, context: Context) -> Any:
 def _call(handler: Handler, context: Context) -> Any:
     try:
         return handler.call(context)
+    except Exception:
+        if context._step_state:
+            run(context._step_state.suspension.drain())
+        raise
     finally:
         context._raise_if_suspended()
 
@@ -75,6 +80,10 @@ async def aexecute(app: App, handler: Handler, context: Context) -> Any:
             context._task = asyncio.current_task()
             try:
                 return await handler.call(context)
+            except Exception:
+                if context._step_state:
+                    await arun(context._step_state.suspension.drain())
+                raise
             finally:
                 context._task = None
                 if context._step_state:

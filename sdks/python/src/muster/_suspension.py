@@ -10,12 +10,12 @@ import asyncio
 import contextlib
 import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future, InvalidStateError
+from concurrent.futures import Future, InvalidStateError, wait
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from ._ops import Branch, Op
-from ._outcomes import StepNotKept, Suspended
+from ._outcomes import StepNotKept, Stopped, Suspended
 from ._proto import workers_pb2 as pb
 
 if TYPE_CHECKING:
@@ -29,6 +29,8 @@ _SETTLE_ITERATIONS = 16
 _SETTLE_THREAD_SECONDS = 0.05
 # How long an async handler has to exit after `Suspended` was raised in one of its other tasks or threads.
 _UNWIND_SECONDS = 5
+# How long before its timeout a failed attempt stops waiting for steps, so that its own error is reported.
+_REPORT_SECONDS = 1
 
 _BLOCKS_LOOP = (
     "a blocking wait cannot run on the event loop while another step is in flight; "
@@ -85,10 +87,14 @@ class Suspension:
         self._context = context
         # Reentrant, because the garbage collector can close an abandoned operation while the lock is held.
         self.lock = threading.RLock()
-        self._in_flight = 0
+        # The thread of each step function or call that is in flight.
+        self._in_flight: list[int] = []
         self._activity = 0
         self._waiters: list[_Waiter] = []
         self._has_threads = False
+        # The handler's task or thread, once the handler has raised an exception.
+        self._failed_branch: object = None
+        self._drain_wakeup: Future[None] = Future()
         self._unwind_timer: asyncio.TimerHandle | None = None
         #: The attempt's report, once it has been decided. Nothing that the handler does can change it.
         self.report: pb.AttemptReport | None = None
@@ -102,6 +108,26 @@ class Suspension:
             if (handler := self._context._task) and handler is not task:
                 handler.get_loop().call_soon_threadsafe(self._start_unwind_timer)
             raise Suspended(f"job {self._context.id} continues later")
+        if self._failed_branch not in (None, current_branch()) and not self._context._steps.enclosing_steps():
+            # asyncio logs every other exception of a task that is no longer awaited.
+            raise asyncio.CancelledError if _current_task() else Stopped("the handler has failed")
+
+    def drain(self) -> Op[None]:
+        """After the handler has failed, lets the steps in flight finish, and ends other branches at their next call."""
+        context, task = self._context, _current_task()
+        # A sync handler's own event loop is no longer running, so the steps on that loop cannot finish.
+        ignored_thread = None if task else threading.get_ident()
+        with self.lock:
+            self._failed_branch = current_branch()
+            self.wake()
+        while True:
+            with self.lock:
+                self._drain_wakeup = Future()
+                timeout = None if (left := context.time_left) is None else left - _REPORT_SECONDS
+                is_idle = all(thread == ignored_thread for thread in self._in_flight)
+                if is_idle or context.stop_reason or (timeout is not None and timeout <= 0):
+                    return
+            yield _wait_until_done(self._drain_wakeup, timeout)
 
     def _start_unwind_timer(self) -> None:
         """A handler that awaits a queue or event of its suspended task never receives `Suspended`, so cancel it."""
@@ -122,24 +148,26 @@ class Suspension:
     @contextlib.contextmanager
     def in_flight(self) -> Iterator[None]:
         """Postpones the suspension while a step's function or a call runs."""
+        thread = threading.get_ident()
         with self.lock:
             self.raise_if_decided()
-            self._in_flight += 1
+            self._in_flight.append(thread)
         try:
             yield
         finally:
             with self.lock:
-                self._in_flight -= 1
+                self._in_flight.remove(thread)
                 self._activity += 1
-                if not self._in_flight:
+                if not self._in_flight or self._failed_branch:
                     self.wake()
 
     def wake(self) -> None:
         """Makes each waiting branch check its steps again."""
         with self.lock:
-            for waiter in self._waiters:
-                with contextlib.suppress(InvalidStateError):
-                    waiter.wakeup.set_result(None)
+            for wakeup in (self._drain_wakeup, *(waiter.wakeup for waiter in self._waiters)):
+                if not wakeup.done():
+                    with contextlib.suppress(InvalidStateError):
+                        wakeup.set_result(None)
 
     def wait(self, pending: Callable[[], list[StepKey]], optional: int, snoozed: pb.Snoozed | None = None) -> Op[None]:
         """Returns if a call of another branch reveals that enough steps have completed, and else raises `Suspended`."""
@@ -149,6 +177,7 @@ class Suspension:
         try:
             while True:
                 with self.lock:
+                    self.raise_if_decided()
                     if settled_at == self._activity and not self._in_flight:
                         self._suspend_if_all_wait()
                     self.raise_if_decided()
@@ -191,6 +220,15 @@ class Suspension:
         self.error = self._context._steps.lost_follow_up_error()
         self.report = report
         self.wake()
+
+
+def _wait_until_done(future: Future[None], timeout: float | None) -> Branch:
+    return Branch(lambda: wait([future], timeout), lambda: asyncio.wait([asyncio.wrap_future(future)], timeout=timeout))
+
+
+def current_branch() -> object:
+    """Returns the calling task, or the calling thread outside a task."""
+    return _current_task() or threading.current_thread()
 
 
 def _current_task() -> asyncio.Task[object] | None:
