@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import gc
 import logging
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -471,3 +472,65 @@ def test_failure_waits_for_a_step_only_until_the_timeout_or_a_stop(app, stops):
 
     report = run_once(app, handler, time_left=None if stops else {"nanos": 100_000_000})
     assert report.failed.error.message == "division by zero"
+
+
+def child(name, state, completed_at):
+    times = {"opened_at": {"seconds": 1}, "completed_at": {"seconds": completed_at}}
+    return record(name, "child", state, position=completed_at, child_id=name, result=b'{"weight":1}', **times)
+
+
+@pytest.mark.parametrize("replayed", [False, True])
+def test_step_of_a_sibling_task_is_no_compensation(app, pack, replayed):
+    async def handler(job):
+        async def one(number):
+            await job.acall(f"c{number}", pack.prepare(1))
+            if replayed:
+                await asyncio.sleep(0)
+            await job.astep(f"s{number}", int)
+
+        await asyncio.gather(one(0), one(1))
+
+    steps = [{"name": "s1", "result": b"0"}] * replayed
+    report = run_once(app, handler, child("c0", "failed", 3), child("c1", "succeeded", 2), steps=steps)
+    assert report.failed.failed_steps == ["c0"]
+
+
+@pytest.mark.parametrize("in_task", [False, True])
+def test_replayed_compensation_still_counts(app, pack, in_task):
+    async def handler(job):
+        call = job.acall("a", pack.prepare(1))
+        try:
+            await (asyncio.create_task(call) if in_task else call)
+        except muster.ChildFailed:
+            await job.astep("undo", int)
+            raise
+
+    failed = run_once(app, handler, child("a", "failed", 2), steps=[{"name": "undo", "result": b"0"}]).failed
+    assert (failed.not_retryable, failed.failed_steps) == (True, [])
+
+
+@pytest.mark.parametrize(
+    ("wrapper", "outcome", "failed_steps"),
+    [(RuntimeError(), "failed", ["a"]), (muster.Retry(), "failed", []), (muster.Snooze(1), "snoozed", [])],
+)
+def test_failure_that_causes_another_error_is_reported(app, pack, wrapper, outcome, failed_steps):
+    def handler(job):
+        try:
+            job.call("a", pack.prepare(1))
+        except muster.ChildFailed as failure:
+            raise wrapper from failure
+
+    report = run_once(app, handler, child("a", "failed", 2))
+    assert (report.WhichOneof("outcome"), report.failed.failed_steps) == (outcome, failed_steps)
+    assert report.failed.not_retryable == bool(failed_steps)
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="TaskGroup needs Python 3.11")
+def test_failures_in_a_task_group_are_reported(app, pack):
+    async def handler(job):
+        async with asyncio.TaskGroup() as group:
+            for name in "abc":
+                group.create_task(job.acall(name, pack.prepare(1)))
+
+    failed = run_once(app, handler, child("a", "failed", 2), child("b", "succeeded", 3), child("c", "failed", 4)).failed
+    assert (failed.not_retryable, sorted(failed.failed_steps)) == (True, ["a", "c"])

@@ -12,6 +12,7 @@ from typing import Any
 from . import _results, _tracing
 from . import _values as check
 from ._app import App
+from ._compensation import step_failures
 from ._context import CURRENT, Context
 from ._errors import InvalidArgument
 from ._handler import Handler
@@ -23,7 +24,6 @@ from ._outcomes import (
     ResultTooLarge,
     Retry,
     Snooze,
-    StepFailed,
     Suspended,
     Throttled,
     exception_error,
@@ -145,13 +145,14 @@ def failure_report(context: Context, exception: BaseException) -> pb.AttemptRepo
         report.throttled.CopyFrom(pb.Throttled(key=key, retry_after=after, error=error))
     else:
         error.details = context._codec.encrypt_details(_stack_trace(exception))
-        permanent = isinstance(exception, Permanent)
+        failures = step_failures(exception)
+        permanent = isinstance(exception, Permanent) or bool(failures)
         delay = (
             check.optional_duration("after", getattr(exception, "after", None))
             if isinstance(exception, Retry)
             else None
         )
         report.failed.CopyFrom(pb.Failed(error=error, not_retryable=permanent, retry_after=delay))
-        if steps and isinstance(exception, StepFailed):
-            report.failed.failed_steps.extend(steps.failed_steps(exception))
+        if steps:
+            report.failed.failed_steps.extend(steps.failed_steps(failures))
     return report

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from . import _json, _roundtrip, _tracing
 from . import _values as check
+from ._compensation import Failure
 from ._errors import NEEDS_DURABLE_FUNCTIONS, ClusterError, InvalidArgument, NotDone, lacks_feature
 from ._info import error_info, job_state, step_type
 from ._ops import Op
@@ -67,8 +68,8 @@ class Steps:
         self._opened: set[StepKey] = set()
         # Completed steps whose spans an earlier attempt has emitted.
         self._traced = {key for key, record in self.records.items() if record.position and not record.awaited}
-        # Failures that the handler has not compensated, each with the failed steps of the call that raised it.
-        self._uncompensated: dict[BaseException, list[pb.StepRecord]] = {}
+        # Failures that the handler has not compensated.
+        self._uncompensated: dict[StepFailed, Failure] = {}
 
     @contextlib.contextmanager
     def using(self, key: StepKey, type: pb.StepType) -> Iterator[bool]:
@@ -85,8 +86,8 @@ class Steps:
             if stored not in (None, type):
                 types = f"the type {step_type(stored or 0)}, but the handler now uses the type {step_type(type)}"
                 raise StepMismatch(f"step {name!r} was stored with {types}; give the new step another name")
-            if self._uncompensated:
-                self._note_compensation(record)
+            if self._uncompensated and key not in self._opened:
+                self._note_compensation(key, stored is None or self._is_early_signal(key))
             self.is_replaying &= stored is not None
             yield stored is None
         except BaseException:
@@ -95,16 +96,15 @@ class Steps:
                 del self._used[name]
             raise
 
-    def _note_compensation(self, record: pb.StepRecord | None) -> None:
-        """A wait that was opened before a failure is no reaction to it, even if another task replays it afterwards."""
-        opened = record.opened_at.ToNanoseconds() if record else 0
-        for failure, failed in list(self._uncompensated.items()):
-            if not 0 < opened < failed[0].completed_at.ToNanoseconds():
-                self._uncompensated.pop(failure, None)
+    def _note_compensation(self, key: StepKey, is_new: bool) -> None:
+        for exception, failure in list(self._uncompensated.items()):
+            if failure.is_compensated_by(self.records.get(key), is_new):
+                self._uncompensated.pop(exception, None)
 
-    def failed_steps(self, exception: BaseException) -> list[str]:
-        """Returns the steps that a redrive runs again if this exception ends the job."""
-        return [record.name for record in self._uncompensated.get(exception, ())]
+    def failed_steps(self, exceptions: Sequence[StepFailed]) -> list[str]:
+        """Returns the steps that a redrive runs again if these exceptions end the job."""
+        failures = filter(None, map(self._uncompensated.get, exceptions))
+        return list(dict.fromkeys(record.name for failure in failures for record in failure.records))
 
     @contextlib.contextmanager
     def running_function(self, name: str) -> Iterator[None]:
@@ -284,5 +284,5 @@ class Steps:
             if record.child_id and record.child_state != pb.JOB_STATE_SUCCEEDED
             else StepFailed(record.name, error_type, message)
         )
-        self._uncompensated[failure] = failed
+        self._uncompensated[failure] = Failure(context, failure, failed)
         raise failure

@@ -103,18 +103,18 @@ class Suspension:
 
     def raise_if_decided(self) -> None:
         if self.report is not None:
-            if task := _current_task():
+            if task := current_task():
                 _SuspensionFilter.install(task.get_loop())
             if (handler := self._context._task) and handler is not task:
                 handler.get_loop().call_soon_threadsafe(self._start_unwind_timer)
             raise Suspended(f"job {self._context.id} continues later")
         if self._failed_branch not in (None, current_branch()) and not self._context._steps.enclosing_steps():
             # asyncio logs every other exception of a task that is no longer awaited.
-            raise asyncio.CancelledError if _current_task() else Stopped("the handler has failed")
+            raise asyncio.CancelledError if current_task() else Stopped("the handler has failed")
 
     def drain(self) -> Op[None]:
         """After the handler has failed, lets the steps in flight finish, and ends other branches at their next call."""
-        context, task = self._context, _current_task()
+        context, task = self._context, current_task()
         # A sync handler's own event loop is no longer running, so the steps on that loop cannot finish.
         ignored_thread = None if task else threading.get_ident()
         with self.lock:
@@ -171,7 +171,7 @@ class Suspension:
 
     def wait(self, pending: Callable[[], list[StepKey]], optional: int, snoozed: pb.Snoozed | None = None) -> Op[None]:
         """Returns if a call of another branch reveals that enough steps have completed, and else raises `Suspended`."""
-        waiter, settled_at = _Waiter(pending, optional, snoozed, _current_task() is not None), None
+        waiter, settled_at = _Waiter(pending, optional, snoozed, current_task() is not None), None
         with self.lock:
             self._waiters.append(waiter)
         try:
@@ -199,7 +199,7 @@ class Suspension:
     def _check_no_task_is_blocked(self) -> None:
         """A task that can continue postpones the suspension, but cannot run while this wait blocks its event loop."""
         with self.lock:
-            if _current_task() and any(waiter.is_task and waiter.needed <= 0 for waiter in self._waiters):
+            if current_task() and any(waiter.is_task and waiter.needed <= 0 for waiter in self._waiters):
                 raise StepNotKept(_BLOCKS_LOOP)
 
     async def _let_tasks_run(self) -> None:
@@ -228,10 +228,10 @@ def _wait_until_done(future: Future[None], timeout: float | None) -> Branch:
 
 def current_branch() -> object:
     """Returns the calling task, or the calling thread outside a task."""
-    return _current_task() or threading.current_thread()
+    return current_task() or threading.current_thread()
 
 
-def _current_task() -> asyncio.Task[object] | None:
+def current_task() -> asyncio.Task[object] | None:
     try:
         return asyncio.current_task()
     except RuntimeError:

@@ -1,0 +1,69 @@
+"""Decides which failed steps a redrive runs again: those whose failure the handler has not compensated."""
+
+from __future__ import annotations
+
+import sys
+import threading
+from typing import TYPE_CHECKING
+
+from ._outcomes import Retry, Snooze, StepFailed, Throttled
+from ._proto import jobs_pb2 as pb
+from ._suspension import current_task
+
+if TYPE_CHECKING:
+    from ._context import Context
+
+
+def step_failures(exception: BaseException | None) -> list[StepFailed]:
+    """Returns each `StepFailed` that an exception is or wraps, except those that a control-flow error wraps."""
+    failures, pending, seen = [], [exception], set()
+    while pending:
+        error = pending.pop()
+        if id(error) in seen or not isinstance(error, Exception) or isinstance(error, Retry | Snooze | Throttled):
+            continue
+        seen.add(id(error))
+        if isinstance(error, StepFailed):
+            failures.append(error)
+        pending.append(error.__cause__)
+        # Python 3.10 has no `ExceptionGroup`, but its backport has the same attribute.
+        if isinstance(members := getattr(error, "exceptions", None), tuple):
+            pending.extend(reversed(members))
+    return failures
+
+
+class Failure:
+    """A `StepFailed` that has been raised in the handler."""
+
+    def __init__(self, context: Context, exception: StepFailed, records: list[pb.StepRecord]) -> None:
+        self._context = context
+        self._exception = exception
+        #: All failed steps of the call that raised the exception.
+        self.records = records
+        self._branch = self._identify_branch()
+        # True while the event loop runs the tasks that were already runnable when the exception was raised.
+        self._is_propagating = False
+        if task := current_task():
+            self._is_propagating = True
+            task.get_loop().call_soon(setattr, self, "_is_propagating", False)
+
+    def _identify_branch(self) -> object:
+        """Returns `None` in a thread other than the handler's, because a pool reuses threads for unrelated calls."""
+        thread = threading.get_ident()
+        return current_task() or (thread if thread == self._context._thread else None)
+
+    def is_compensated_by(self, record: pb.StepRecord | None, is_new: bool) -> bool:
+        """Returns whether the step that the caller is using was first recorded after the handler received the failure.
+
+        A replayed function that succeeded has no record, and therefore no time.
+        """
+        branch = self._identify_branch()
+        has_received = (branch and branch == self._branch) or self._exception in step_failures(sys.exc_info()[1])
+        if not has_received and self._is_propagating and branch is not self._context._task:
+            return False
+        if is_new:
+            return True
+        if record is None:
+            return bool(has_received)
+        # A function that has failed in this run has no time either, and is later than every replayed step.
+        failed_at = max(failed.completed_at.ToNanoseconds() for failed in self.records)
+        return 0 < failed_at <= (record.opened_at.ToNanoseconds() or record.completed_at.ToNanoseconds())
