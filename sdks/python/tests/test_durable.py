@@ -534,3 +534,55 @@ def test_failures_in_a_task_group_are_reported(app, pack):
 
     failed = run_once(app, handler, child("a", "failed", 2), child("b", "succeeded", 3), child("c", "failed", 4)).failed
     assert (failed.not_retryable, sorted(failed.failed_steps)) == (True, ["a", "c"])
+
+
+@pytest.mark.parametrize("arrived", [False, True])
+@pytest.mark.parametrize("through_wait_for", [False, True])
+def test_sibling_tasks_cannot_receive_the_same_signal(app, arrived, through_wait_for):
+    async def handler(job):
+        async def one():
+            await (asyncio.wait_for(job.areceive("go"), TIMEOUT) if through_wait_for else job.areceive("go"))
+
+        await asyncio.gather(one(), one())
+
+    fields = {"state": "succeeded" if arrived else "pending", "opened_at": {"seconds": 1}}
+    failed = run_once(app, handler, *(record("go", "signal", signal_number=n, **fields) for n in (1, 2))).failed
+    assert failed.not_retryable and "signal 'go' is received by two" in failed.error.message
+
+
+def test_running_threads_cannot_receive_the_same_signal(app):
+    listening, finished = threading.Event(), threading.Event()
+
+    def handler(job):
+        with ThreadPoolExecutor(1) as threads:
+            threads.submit(lambda: (job.listen("go"), listening.set(), finished.wait(TIMEOUT)))
+            assert listening.wait(TIMEOUT)
+            try:
+                job.listen("go")
+            finally:
+                finished.set()
+
+    attempt = run(app, handler, check=False)
+    assert attempt.outcome == "dead" and "signal 'go' is received by two" in str(attempt.exception)
+
+
+@pytest.mark.parametrize("in_task", [False, True])
+def test_signal_can_be_received_in_sequence(app, in_task):
+    async def receive_all(job):
+        signals = [
+            await asyncio.wait_for(job.areceive("go"), TIMEOUT),
+            await job.areceive("go"),
+            await asyncio.wait_for(job.areceive("go"), TIMEOUT),
+            await asyncio.wait_for(job.areceive("go"), TIMEOUT),
+            *await job.agather([await job.alisten("go"), await job.alisten("go")]),
+            await asyncio.create_task(job.areceive("go")),
+            await asyncio.create_task(job.areceive("go")),
+            await asyncio.to_thread(job.receive, "go"),
+            await job.areceive("go"),
+        ]
+        return [signal.json() for signal in signals]
+
+    async def handler(job):
+        return await (asyncio.create_task(receive_all(job)) if in_task else receive_all(job))
+
+    assert run(app, handler, signals={"go": list(range(10))}).result == list(range(10))

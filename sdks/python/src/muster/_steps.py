@@ -28,6 +28,7 @@ from ._outcomes import (
 )
 from ._proto import jobs_pb2 as pb
 from ._proto import workers_pb2
+from ._receivers import Receiver
 from ._suspension import StepKey, Suspension
 
 if TYPE_CHECKING:
@@ -59,6 +60,7 @@ class Steps:
         self._position = max((record.position for record in job.timeline), default=0)
         self._used: dict[str, object] = {}
         self._last_signals: dict[str, int] = {}
+        self._last_receivers: dict[str, Receiver] = {}
         #: Signals that the next wait for their name takes again, because their wait lost a race or was not opened.
         self.unread_signals: set[StepKey] = set()
         #: The steps whose functions have called `on_success`.
@@ -192,7 +194,11 @@ class Steps:
         return key[1] > 0 and key not in self._opened and not self.records[key].HasField("opened_at")
 
     def take_signal_number(self, name: str) -> int:
+        receiver = Receiver(self._context._task)
         with self.suspension.lock:
+            self.suspension.raise_if_decided()
+            receiver.follow(self._last_receivers.get(name), name)
+            self._last_receivers[name] = receiver
             if key := min((key for key in self.unread_signals.copy() if key[0] == name), default=None):
                 self.unread_signals.discard(key)
                 return key[1]
