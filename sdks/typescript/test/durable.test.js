@@ -144,6 +144,26 @@ describe("durable functions", { concurrency: 4 }, () => {
     assert.equal(await (await job.redrive()).result(WAIT), "a");
   });
 
+  test("a wait for a signal that has already arrived is opened once, before the next step runs", async (t) => {
+    const client = new Muster({ address: cluster.address, timeout: "90s" });
+    const early = defineJob("early", { queue: "early" });
+    const calls = [];
+    const handlers = worker({}, client).handle(early, async (_, job) => {
+      const { payload } = await job.receive("go");
+      return job.step("use", () => payload);
+    });
+    const { backend } = handlers.scope;
+    const call = backend.call.bind(backend);
+    t.mock.method(backend, "call", (method, request, options) => {
+      if (method.name.match(/Steps?$/)) calls.push(`${method.name} ${(request.step ?? request.steps[0]).name}`);
+      return call(method, request, options);
+    });
+    const job = await muster.enqueue(early, {});
+    await job.signal("go", 7);
+    void run(t, handlers);
+    assert.deepEqual([await job.result(WAIT), calls], [7, ["OpenSteps go", "KeepStep use"]]);
+  });
+
   test("a rejected child fails only its own wait", async (t) => {
     const [parent, child] = [defineJob("deadlock", { orderingKey: "key" }), defineJob("deadlock.child")];
     const handler = async (_, job) => {

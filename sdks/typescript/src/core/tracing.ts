@@ -167,8 +167,9 @@ export function traceWait(record: StepRecordJson, inherited: Carrier): void {
     "muster.step.child_id": record.childId,
   };
   const end = new Date(record.completedAt ?? Date.now());
-  // A signal that arrived before its wait has no opening time.
-  const options = { startTime: new Date(record.openedAt ?? end), attributes };
+  // A signal can arrive before its wait opens.
+  const start = new Date(record.openedAt ?? end);
+  const options = { startTime: start < end ? start : end, attributes };
   const span = api.trace.getTracer(TRACER).startSpan(`${type} ${record.name}`, options, parentOf(api, inherited));
   if (record.state === "STEP_STATE_FAILED") fail(api, span, record.error?.class ?? "Error", undefined);
   span.end(end);

@@ -81,7 +81,8 @@ export class Timeline {
       throw new NotDoneError({ code: "invalid_argument", reason: "OUT_OF_RANGE", message: problem });
     }
     return steps.map((step) => {
-      const record: StepRecordJson = { name: step.name, state: "STEP_STATE_PENDING", ...this.#source(step) };
+      const openedAt = new Date().toISOString();
+      const record: StepRecordJson = { name: step.name, state: "STEP_STATE_PENDING", openedAt, ...this.#source(step) };
       this.#records.set(keyOf(record), record);
       return { ...record };
     });

@@ -20,6 +20,8 @@ const SNOOZE_DEFAULT = 10 * SECOND;
 /** The state of one wait within an attempt. */
 export interface Opening {
   readonly id: StepIdJson;
+  /** True from the creation of a wait that needs a request until that request has succeeded. */
+  unopened?: boolean;
   /** Set if the wait could not be opened. */
   failure?: { error: unknown };
   /** Whether the handler has awaited the wait, and therefore receives its failure. */
@@ -119,6 +121,7 @@ export class Opener {
       // Waiting for capacity here would occupy a slot that the job's children may need.
       const { steps = [] } = await scope.call(WorkerService.method.openSteps, request, { failIfFull: true });
       this.journal.merge(steps);
+      for (const { opening } of batch) opening.unopened = false;
     } catch (error) {
       if (batch.length > 1 && concernsSteps(error)) {
         // Separate requests identify the rejected step, and let a single child exceed a full quota.

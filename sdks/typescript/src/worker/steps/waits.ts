@@ -126,8 +126,11 @@ export class Waits {
   #create(id: StepIdJson, describe: () => NewWait, output?: StandardSchemaV1): Wait {
     const { journal, opener } = this.#steps;
     const entry: Entry = { id, output };
-    if (!journal.record(id)) {
-      journal.replaying = false;
+    const record = journal.record(id);
+    if (!record) journal.replaying = false;
+    // A signal that arrived before its wait is opened too, so that the cluster records when the handler received it.
+    if (!record || (id.signalNumber && !record.openedAt)) {
+      entry.unopened = true;
       opener.add(entry, checked(describe));
     }
     const handle = new LazyPromise(async () => (await this.#all([entry]))[0]);
@@ -179,7 +182,7 @@ export class Waits {
     const { journal } = this.#steps;
     const pending = entries.filter(({ id }) => !isCompleted(journal.record(id)));
     const enough = need === "none" || pending.length === 0 || (need === "one" && pending.length < entries.length);
-    if (enough && pending.every(({ id }) => journal.record(id))) return undefined;
+    if (enough && !entries.some((entry) => entry.unopened)) return undefined;
     const steps = pending.map(({ id }) => id);
     return { steps, count: need === "all" ? new Set(steps.map(keyOf)).size : 1 };
   }
