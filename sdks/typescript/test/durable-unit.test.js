@@ -204,6 +204,29 @@ test("failed children and recorded errors throw the same error in every replay",
   assert.equal(snoozed.outcome, "snoozed");
 });
 
+test("a job fails instead of suspending if that would lose a follow-up job from a step's function", async () => {
+  const notify = (job) =>
+    job.step("notify", async () => {
+      await setImmediate();
+      job.onSuccess(child, 1);
+    });
+  for (const step of [notify, (job) => job.step("outer", () => notify(job))]) {
+    const { outcome, error, suspensions } = await run((job) => step(job).then(() => job.sleepFor("sleep", 1)));
+    assert.deepEqual([outcome, error?.name, suspensions], ["permanent", "ChildRefused", 0]);
+    assert.match(error.message, /^Step "notify" called onSuccess.*outside the step, or use start/);
+  }
+  const alongside = async (job) => {
+    const slow = job.step("slow", () => setImmediate());
+    job.onSuccess(child, 1);
+    await slow;
+    await job.sleepFor("sleep", 1);
+  };
+  for (const handler of [notify, (job) => job.sleepFor("sleep", 1).then(() => notify(job)), alongside]) {
+    const { outcome, children } = await run(handler);
+    assert.deepEqual([outcome, children.length], ["succeeded", 1]);
+  }
+});
+
 test("misuse fails the job with a clear error", async () => {
   const endless = async (job) => {
     for (let round = 0; ; round++)

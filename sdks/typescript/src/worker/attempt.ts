@@ -258,12 +258,13 @@ export class Attempt<State> implements JobContext<State> {
     if (this.#steps?.branches.interruption) return;
     if (this.#finished) throw new InvalidArgumentError("onSuccess", "was called after the handler returned");
     (this.#children ??= new Children(this.#scope, this.metadata)).add({ job, input, options });
+    this.#steps?.functions.noteFollowUp();
   };
 
   readonly extendBatch = (requests: readonly JobRequest[]): Promise<void> => {
-    const { branches, isFunctionRunning } = this.#useSteps();
+    const { branches, functions } = this.#useSteps();
     // The caller may be a step's function, which must return before the attempt can end.
-    if (branches.interruption && !isFunctionRunning) return branches.block();
+    if (branches.interruption && !functions.isAnyRunning) return branches.block();
     return branches.track(() => this.#extendBatch(requests));
   };
 

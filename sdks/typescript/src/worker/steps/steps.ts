@@ -8,11 +8,12 @@ import { decodeJson } from "../../core/json.js";
 import { toBase64 } from "../../core/text.js";
 import type { StepRecordJson } from "../../gen/muster/v1/jobs_pb.js";
 import { type KeepStepRequestJson, WorkerService } from "../../gen/muster/v1/workers_pb.js";
-import { describe, JobStopped, sealFailure, Snooze, Throttled } from "../outcome.js";
+import { describe, JobStopped, Permanent, sealFailure, Snooze, Throttled, workerError } from "../outcome.js";
 import { encodeValue, sealValue, STEP_LIMIT } from "../values.js";
 import type { StepOptions } from "./api.js";
 import { Branches } from "./branches.js";
 import { checked, ChildFailed, rejected, StepFailed, unreadable } from "./errors.js";
+import { type Execution, Functions } from "./functions.js";
 import { Journal } from "./journal.js";
 import { Opener } from "./opener.js";
 import type { StepOwner } from "./owner.js";
@@ -31,20 +32,18 @@ export class Steps {
   readonly journal: Journal;
   readonly branches: Branches;
   readonly opener: Opener;
+  readonly functions = new Functions();
   /** The failures that were thrown since the handler's last step call, each with the failed steps of its call. */
   readonly #thrown = new Map<unknown, string[]>();
-  #runningFunctions = 0;
+  /** The first step that called `onSuccess` and that a replay would skip. */
+  #followUpStep: string | undefined;
   /** True while a step's function runs up to its first `await`. */
   insideFunction = false;
 
   constructor(readonly owner: StepOwner) {
     this.journal = new Journal(owner.job);
-    this.branches = new Branches({ ...owner, beforeSuspending: () => this.opener.reportUnobserved() });
+    this.branches = new Branches({ ...owner, beforeSuspending: () => this.#beforeSuspending() });
     this.opener = new Opener(owner, this.journal, this.branches);
-  }
-
-  get isFunctionRunning(): boolean {
-    return this.#runningFunctions > 0;
   }
 
   /** Notes a call that names a step. A handler that makes one after a failure has compensated for that failure. */
@@ -103,7 +102,7 @@ export class Steps {
 
   /** Ends the waits inside step functions, which can neither complete nor suspend the job. */
   leaseLost(error: JobStopped): void {
-    if (this.isFunctionRunning) this.branches.discardWaiters(error);
+    if (this.functions.isAnyRunning) this.branches.discardWaiters(error);
   }
 
   /** Opens the remaining waits after the handler has returned or thrown. Throws if the attempt was interrupted. */
@@ -114,6 +113,15 @@ export class Steps {
     if (succeeded) this.opener.reportUnobserved();
     const error = this.branches.interruption?.error;
     if (error) throw error;
+  }
+
+  #beforeSuspending(): void {
+    this.opener.reportUnobserved();
+    if (this.#followUpStep === undefined) return;
+    const message =
+      `Step "${this.#followUpStep}" called onSuccess, and suspending the job would lose that follow-up job because ` +
+      "the step does not run again; call onSuccess outside the step, or use start";
+    this.branches.interrupt(workerError(Permanent, "ChildRefused", message));
   }
 
   #read(name: string, stored: Uint8Array): unknown {
@@ -133,21 +141,19 @@ export class Steps {
     const lost = this.owner.lostLease();
     if (lost) throw lost;
     let value: unknown;
-    this.#runningFunctions++;
+    const execution: Execution = { name, outer: this.functions.caller };
     try {
-      value = await this.#call(run);
+      value = await this.functions.run(execution, () => this.#call(run));
     } catch (thrown) {
       const isControlFlow = thrown instanceof Snooze || thrown instanceof Throttled || thrown instanceof JobStopped;
       // After a stop request, any error may be the effect of the abort signal.
       if (!recordErrors || isControlFlow || this.owner.isStopped()) throw thrown;
       const error = sealFailure({ ...describe(thrown), details: "" }, scope.codec, job);
-      await this.#keep(name, new Uint8Array(REJECTED_RESULT_BYTES), error);
+      await this.#keep(execution, new Uint8Array(REJECTED_RESULT_BYTES), error);
       return { failed: { name, error } };
-    } finally {
-      this.#runningFunctions--;
     }
     const plain = encodeValue(`step "${name}"`, value);
-    await this.#keep(name, sealValue(scope.codec, job, `result of step "${name}"`, plain, STEP_LIMIT));
+    await this.#keep(execution, sealValue(scope.codec, job, `result of step "${name}"`, plain, STEP_LIMIT));
     return { result: decodeJson("result", plain) };
   }
 
@@ -161,11 +167,16 @@ export class Steps {
     }
   }
 
-  async #keep(name: string, result: Uint8Array, error?: KeepStepRequestJson["error"]): Promise<void> {
+  async #keep(
+    { name, followUpStep }: Execution,
+    result: Uint8Array,
+    error?: KeepStepRequestJson["error"],
+  ): Promise<void> {
     const { job, scope } = this.owner;
     const request = { jobId: job.id, fence: String(job.fence), step: { name, result: toBase64(result) }, error };
     try {
       await scope.call(WorkerService.method.keepStep, request);
+      this.#followUpStep ??= followUpStep;
     } catch (cause) {
       throw rejected(`Step "${name}" could not be stored`, cause, error !== undefined && cannotRecordErrors(cause));
     }

@@ -1,0 +1,43 @@
+// Tracks the step functions of one attempt that are running, and identifies the one that makes a call.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+
+/** One execution of a step's function. It does not refer to the job, because a socket that it opens can retain it. */
+export interface Execution {
+  readonly name: string;
+  /** The execution that called this step, if the step is nested. */
+  readonly outer: Execution | undefined;
+  /** The name of this step or a nested one, if its function has called `onSuccess`. */
+  followUpStep?: string;
+}
+
+const currentExecution = new AsyncLocalStorage<Execution>();
+
+export class Functions {
+  readonly #running = new Set<Execution>();
+
+  get isAnyRunning(): boolean {
+    return this.#running.size > 0;
+  }
+
+  /** The running function to which the calling code belongs. Undefined in the handler's other branches. */
+  get caller(): Execution | undefined {
+    const execution = currentExecution.getStore();
+    return execution && this.#running.has(execution) ? execution : undefined;
+  }
+
+  async run(execution: Execution, run: () => unknown): Promise<unknown> {
+    this.#running.add(execution);
+    try {
+      return await currentExecution.run(execution, run);
+    } finally {
+      this.#running.delete(execution);
+    }
+  }
+
+  /** Notes a call of `onSuccess`. A replay skips that call if the calling step or any step around it is stored. */
+  noteFollowUp(): void {
+    const { caller } = this;
+    for (let execution = caller; execution; execution = execution.outer) execution.followUpStep ??= caller?.name;
+  }
+}
