@@ -227,6 +227,39 @@ test("a job fails instead of suspending if that would lose a follow-up job from 
   }
 });
 
+test("a failure or snooze is reported after the running steps have been stored, and no other step starts", async (t) => {
+  const next = t.mock.fn();
+  for (const [error, expected] of [
+    [new Error("transient"), "failed"],
+    [new Snooze(1), "snoozed"],
+  ]) {
+    const result = await run((job) => {
+      const charge = job.step("charge", async () => {
+        for (let turn = 0; turn < 20; turn++) await setImmediate();
+        return job.step("nested", () => "paid");
+      });
+      return Promise.all([charge.then(() => job.step("next", next)), job.step("fail", () => Promise.reject(error))]);
+    });
+    assert.deepEqual(
+      [result.outcome, result.error, result.steps],
+      [expected, error, { nested: "paid", charge: "paid" }],
+    );
+  }
+  assert.equal(next.mock.callCount(), 0);
+});
+
+test("a failed handler stops waiting for its running steps before its timeout, or when it is stopped", async () => {
+  const error = new Error("transient");
+  const handler = (job) =>
+    Promise.all([job.step("stuck", () => new Promise(() => {})), job.step("fail", () => Promise.reject(error))]);
+  assert.equal((await run(handler, { enqueue: { timeout: "100ms" } })).error, error);
+  const controller = new AbortController();
+  const cancelled = run(handler, { signal: controller.signal });
+  await setImmediate();
+  controller.abort();
+  assert.equal((await cancelled).outcome, "cancelled");
+});
+
 test("misuse fails the job with a clear error", async () => {
   const endless = async (job) => {
     for (let round = 0; ; round++)

@@ -382,6 +382,8 @@ export class Attempt<State> implements JobContext<State> {
         return this.#stopped?.reason === "leaseLost" ? this.#stopped : undefined;
       },
       isStopped: () => this.stopped,
+      stopSignal: () => this.signal,
+      timeLeft: this.timeLeft,
       isGrouped: () => this.grouped,
       ended: ({ error }) => this.#layers.release(error),
       calledLate: ({ error }) => {

@@ -10,6 +10,10 @@ export interface StepOwner extends Pick<BranchesOwner, "ended" | "calledLate"> {
   lostLease(): Error | undefined;
   /** Whether the handler has been asked to stop, for any reason. */
   isStopped(): boolean;
+  /** The signal that aborts when the handler is asked to stop. */
+  stopSignal(): AbortSignal;
+  /** Milliseconds until the attempt times out. */
+  timeLeft(): number;
   /** Whether a group handler runs the job. */
   isGrouped(): boolean;
 }

@@ -1,11 +1,13 @@
 // The steps of one attempt: its function steps, and the state that they share with its waits.
 
+import { clearTimeout, setTimeout } from "node:timers";
 import { setImmediate } from "node:timers/promises";
 import { failure, jobState } from "../../client/info.js";
 import * as check from "../../core/check.js";
 import { needsUpgrade, RequestError } from "../../core/errors.js";
 import { decodeJson } from "../../core/json.js";
 import { toBase64 } from "../../core/text.js";
+import { SECOND } from "../../core/time.js";
 import type { StepRecordJson } from "../../gen/muster/v1/jobs_pb.js";
 import { type KeepStepRequestJson, WorkerService } from "../../gen/muster/v1/workers_pb.js";
 import { describe, JobStopped, Permanent, sealFailure, Snooze, Throttled, workerError } from "../outcome.js";
@@ -21,6 +23,10 @@ import type { StepOwner } from "./owner.js";
 /** A node of release 0.3 rejects a result of this size, so it cannot store a recorded error as a success. */
 const REJECTED_RESULT_BYTES = (64 << 10) + 1;
 const STEPS_BYTES_MAX = 2 << 20;
+/** A failure is reported when a tenth of the remaining time is left, but at most this long before the timeout. */
+const REPORT_TIME_MAX = SECOND;
+/** Node.js runs a timer with a longer delay immediately. */
+const TIMER_DELAY_MAX = 2 ** 31 - 1;
 
 /** Whether a node rejected a recorded error because it does not support them, and not because of the job's limits. */
 function cannotRecordErrors(error: unknown): boolean {
@@ -37,6 +43,10 @@ export class Steps {
   readonly #thrown = new Map<unknown, string[]>();
   /** The first step that called `onSuccess` and that a replay would skip. */
   #followUpStep: string | undefined;
+  /** The steps whose function is running or whose outcome is being stored. */
+  readonly #inFlight = new Set<Promise<unknown>>();
+  /** Set when the handler and its middleware have thrown. */
+  #failing = false;
   /** True while a step's function runs up to its first `await`. */
   insideFunction = false;
 
@@ -72,6 +82,7 @@ export class Steps {
 
   async run(name: string, run: () => unknown, options: StepOptions = {}): Promise<unknown> {
     if (this.branches.interruption) return this.branches.block();
+    if (this.#isAbandoned) return new Promise(() => {});
     const recordErrors = checked(() => {
       check.callable("run", run);
       return check.boolean("recordErrors", check.options("options", options, ["recordErrors"]).recordErrors ?? false);
@@ -88,7 +99,10 @@ export class Steps {
         if (this.opener.busy) await this.opener.busy;
         this.opener.reportUnobserved();
         if (this.branches.interruption) return this.branches.block();
-        const outcome = await this.branches.track(() => this.#execute(name, run, recordErrors));
+        if (this.#isAbandoned) return new Promise(() => {});
+        const running = this.branches.track(() => this.#execute(name, run, recordErrors));
+        this.#inFlight.add(running);
+        const outcome = await running.finally(() => this.#inFlight.delete(running));
         if (!outcome.failed) return outcome.result;
         failed = outcome.failed;
       }
@@ -109,10 +123,33 @@ export class Steps {
   async close(succeeded: boolean): Promise<void> {
     this.branches.closed = true;
     this.branches.discardWaiters();
+    if (!succeeded) {
+      this.#failing = true;
+      await this.#finishRunningSteps();
+    }
     await this.opener.busy;
     if (succeeded) this.opener.reportUnobserved();
     const error = this.branches.interruption?.error;
     if (error) throw error;
+  }
+
+  /** Whether the caller is a branch of a handler that has failed. A running function still needs its nested steps. */
+  get #isAbandoned(): boolean {
+    return this.#failing && !this.functions.caller;
+  }
+
+  /** Waits until the running steps are stored, so that a retry does not repeat them. A stop or timeout ends the wait. */
+  async #finishRunningSteps(): Promise<void> {
+    if (this.#inFlight.size === 0 || this.owner.isStopped()) return;
+    const timeLeft = this.owner.timeLeft();
+    const delay = Math.min(timeLeft - Math.min(timeLeft / 10, REPORT_TIME_MAX), TIMER_DELAY_MAX);
+    let timer: NodeJS.Timeout | undefined;
+    await new Promise((resolve) => {
+      timer = setTimeout(resolve, delay);
+      this.owner.stopSignal().addEventListener("abort", resolve);
+      void Promise.allSettled(this.#inFlight).then(resolve);
+    });
+    clearTimeout(timer);
   }
 
   #beforeSuspending(): void {
