@@ -260,6 +260,20 @@ test("a failed handler stops waiting for its running steps before its timeout, o
   assert.equal((await cancelled).outcome, "cancelled");
 });
 
+test("a wrapped StepFailed fails the job permanently, unless the wrapper controls the job", async () => {
+  const circular = new Error("circular");
+  circular.cause = circular;
+  for (const [wrap, expected] of [
+    [(cause) => new Error("wrapped", { cause }), "permanent"],
+    [(cause) => new AggregateError([circular, new Error("wrapped", { cause })]), "permanent"],
+    [(cause) => Object.assign(new Snooze(1), { cause }), "snoozed"],
+    [() => circular, "failed"],
+  ]) {
+    const handler = (job) => job.call("a", child).catch((error) => Promise.reject(wrap(error)));
+    assert.equal((await run(handler, { childFailures: { a: "broken" } })).outcome, expected);
+  }
+});
+
 test("misuse fails the job with a clear error", async () => {
   const endless = async (job) => {
     for (let round = 0; ; round++)

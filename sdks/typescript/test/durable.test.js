@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { after, before, describe, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 import { ChildFailed, defineJob, Keyring, Muster, Permanent } from "muster-jobs";
 import { withTestServer } from "muster-jobs/testing";
@@ -162,6 +163,66 @@ describe("durable functions", { concurrency: 4 }, () => {
     await job.signal("go", 7);
     void run(t, handlers);
     assert.deepEqual([await job.result(WAIT), calls], [7, ["OpenSteps go", "KeepStep use"]]);
+  });
+
+  test("replaying another branch's step after a failure is not a compensation", async (t) => {
+    const [parent, part] = [defineJob("branches"), defineJob("branches.part")];
+    let broken = true;
+    const gate = defineJob("branches.gate");
+    void run(
+      t,
+      worker()
+        .handle(gate, async (_, job) => {
+          if (!broken) return "fine";
+          await job.receive("fail");
+          throw new Permanent("broken");
+        })
+        .handle(part, () => {})
+        .handle(parent, async (_, job) => {
+          const sibling = async () => {
+            await job.call("part", part);
+            // The failure reaches the handler first, because this step runs again in each replay.
+            await job.step("slow", () => setImmediate().then(setImmediate).then(assert.fail)).catch(() => {});
+            await job.step("next", () => {});
+            await job.sleepFor("nap", 0);
+          };
+          const [first] = await Promise.allSettled([job.call("gate", gate), sibling()]);
+          if (first.status === "rejected") throw first.reason;
+          return first.value;
+        }),
+    );
+    const job = await muster.enqueue(parent, {});
+    const { timeline } = await until("the other branch finishes", async () => {
+      const info = await job.get();
+      return info.suspended && info.timeline.some(({ name, state }) => name === "nap" && state === "succeeded") && info;
+    });
+    await muster.job(timeline.find(({ name }) => name === "gate").child.id).signal("fail");
+    assert.equal((await job.wait(WAIT)).state, "dead");
+    broken = false;
+    assert.equal(await (await job.redrive()).result(WAIT), "fine");
+  });
+
+  test("a redrive restarts a child whose failure was wrapped, unless an earlier run compensated for it", async (t) => {
+    const [parent, part] = [defineJob("wrapper", { maxAttempts: 1 }), defineJob("wrapper.part")];
+    let broken = true;
+    void run(
+      t,
+      worker()
+        .handle(part, () => (broken ? Promise.reject(new Permanent("broken")) : "fine"))
+        .handle(parent, async (compensates, job) => {
+          try {
+            return await Promise.any([job.call("a", part), job.call("b", part)]);
+          } catch (cause) {
+            if (compensates) await job.step("undo", () => {}).then(() => job.sleepFor("settle", 50));
+            throw new Error("order failed", { cause });
+          }
+        }),
+    );
+    const [plain, compensated] = await muster.enqueueMany([parent.with(false), parent.with(true)]);
+    for (const job of [plain, compensated]) assert.equal((await job.wait(WAIT)).state, "dead");
+    broken = false;
+    assert.equal(await (await plain.redrive()).result(WAIT), "fine");
+    assert.equal((await (await compensated.redrive()).wait(WAIT)).state, "dead");
   });
 
   test("a rejected child fails only its own wait", async (t) => {

@@ -326,7 +326,7 @@ export class Attempt<State> implements JobContext<State> {
     } catch (error) {
       this.#finished = true;
       this.thrown = error;
-      return failureOutcome(error, this.#scope.codec, this, this.#steps?.failedSteps(error));
+      return failureOutcome(error, this.#scope.codec, this, this.#steps?.failures.failedSteps(error));
     }
   }
 

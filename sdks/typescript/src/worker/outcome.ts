@@ -84,14 +84,30 @@ function isError(value: unknown): value is Error {
   return value instanceof Error || types.isNativeError(value);
 }
 
+/** Whether the error controls the job instead of reporting a failure. */
+export function isControlFlow(thrown: unknown): boolean {
+  return thrown instanceof Snooze || thrown instanceof Throttled || thrown instanceof JobStopped;
+}
+
+/** An error and the errors that it wraps, up to `max` in total. */
+export function withCauses(thrown: unknown, max: number): Error[] {
+  const errors = new Set(isError(thrown) ? [thrown] : []);
+  for (const current of errors) {
+    try {
+      const causes: unknown[] = [current.cause, ...(current instanceof AggregateError ? current.errors : [])];
+      for (const cause of causes) if (isError(cause) && errors.size < max) errors.add(cause);
+    } catch {
+      // A getter of the error threw, so its causes are unknown.
+    }
+  }
+  return [...errors];
+}
+
 /** The stacks of an error and its causes. Other properties are left out, because they often hold credentials. */
 function stackTrace(error: Error): string {
-  const errors = new Set([error]);
-  for (const current of errors) {
-    const causes: unknown[] = [current.cause, ...(current instanceof AggregateError ? current.errors : [])];
-    for (const cause of causes) if (isError(cause) && errors.size < CAUSES_MAX) errors.add(cause);
-  }
-  return [...errors].map((item) => item.stack ?? String(item)).join("\nCaused by: ");
+  return withCauses(error, CAUSES_MAX)
+    .map((item) => item.stack ?? String(item))
+    .join("\nCaused by: ");
 }
 
 export function describe(thrown: unknown): JobFailure {
@@ -120,6 +136,7 @@ export function sealFailure(error: JobFailure, codec: Codec, job: Owner): JobFai
   };
 }
 
+/** `failedSteps` is defined if the error is or wraps the failure of a step, which a retry would only replay. */
 export function failureOutcome(
   thrown: unknown,
   codec: Codec,
@@ -134,7 +151,7 @@ export function failureOutcome(
   return {
     type: "failed",
     error,
-    permanent: thrown instanceof Permanent,
+    permanent: thrown instanceof Permanent || failedSteps !== undefined,
     after: thrown instanceof Retry ? thrown.after : undefined,
     failedSteps,
   };

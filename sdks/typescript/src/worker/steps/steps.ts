@@ -10,11 +10,12 @@ import { toBase64 } from "../../core/text.js";
 import { SECOND } from "../../core/time.js";
 import type { StepRecordJson } from "../../gen/muster/v1/jobs_pb.js";
 import { type KeepStepRequestJson, WorkerService } from "../../gen/muster/v1/workers_pb.js";
-import { describe, JobStopped, Permanent, sealFailure, Snooze, Throttled, workerError } from "../outcome.js";
+import { describe, isControlFlow, type JobStopped, Permanent, sealFailure, workerError } from "../outcome.js";
 import { encodeValue, sealValue, STEP_LIMIT } from "../values.js";
 import type { StepOptions } from "./api.js";
 import { Branches } from "./branches.js";
 import { checked, ChildFailed, rejected, StepFailed, unreadable } from "./errors.js";
+import { Failures } from "./failures.js";
 import { type Execution, Functions } from "./functions.js";
 import { Journal } from "./journal.js";
 import { Opener } from "./opener.js";
@@ -39,8 +40,7 @@ export class Steps {
   readonly branches: Branches;
   readonly opener: Opener;
   readonly functions = new Functions();
-  /** The failures that were thrown since the handler's last step call, each with the failed steps of its call. */
-  readonly #thrown = new Map<unknown, string[]>();
+  readonly failures = new Failures();
   /** The first step that called `onSuccess` and that a replay would skip. */
   #followUpStep: string | undefined;
   /** The steps whose function is running or whose outcome is being stored. */
@@ -56,18 +56,8 @@ export class Steps {
     this.opener = new Opener(owner, this.journal, this.branches);
   }
 
-  /** Notes a call that names a step. A handler that makes one after a failure has compensated for that failure. */
-  noteCall(): void {
-    this.#thrown.clear();
-  }
-
-  /** The steps that a redrive must run again if this error ends the attempt. */
-  failedSteps(error: unknown): string[] | undefined {
-    return this.#thrown.get(error);
-  }
-
-  /** Throws the failure of the first of these records. */
-  async throwFailure(first: StepRecordJson, others: readonly StepRecordJson[] = []): Promise<never> {
+  /** Throws the failure of the first of these records. `isNew` is true if no earlier run has received it. */
+  async throwFailure(first: StepRecordJson, others: readonly StepRecordJson[], isNew: boolean): Promise<never> {
     const { name = "", childId = "", childKind } = first;
     const { job, scope } = this.owner;
     const stored = failure(scope.codec, { tenant: job.tenant, kind: childKind ?? job.kind }, first.error);
@@ -76,7 +66,7 @@ export class Steps {
     const error = state === "succeeded" ? new StepFailed(name, cause) : new ChildFailed(name, cause, childId, state);
     // The other branches make their calls first, so that those are not mistaken for a compensation.
     await this.branches.track(() => setImmediate());
-    this.#thrown.set(error, [...new Set([first, ...others].map((record) => record.name ?? ""))]);
+    this.failures.add(error, { records: [first, ...others], isNew });
     throw error;
   }
 
@@ -88,10 +78,12 @@ export class Steps {
       return check.boolean("recordErrors", check.options("options", options, ["recordErrors"]).recordErrors ?? false);
     });
     this.journal.claim(name, "STEP_TYPE_FUNCTION");
-    this.noteCall();
     let failed = this.journal.record({ name });
+    const stored = this.journal.result(name);
+    const isNew = !stored && !failed;
+    if (isNew) this.failures.noteNewStep();
+    else this.failures.noteReplayedStep(failed);
     try {
-      const stored = this.journal.result(name);
       if (stored) return this.#read(name, stored);
       if (!failed) {
         this.journal.replaying = false;
@@ -111,7 +103,7 @@ export class Steps {
       this.journal.release(name);
       throw error;
     }
-    return this.throwFailure(failed);
+    return this.throwFailure(failed, [], isNew);
   }
 
   /** Ends the waits inside step functions, which can neither complete nor suspend the job. */
@@ -182,9 +174,8 @@ export class Steps {
     try {
       value = await this.functions.run(execution, () => this.#call(run));
     } catch (thrown) {
-      const isControlFlow = thrown instanceof Snooze || thrown instanceof Throttled || thrown instanceof JobStopped;
       // After a stop request, any error may be the effect of the abort signal.
-      if (!recordErrors || isControlFlow || this.owner.isStopped()) throw thrown;
+      if (!recordErrors || isControlFlow(thrown) || this.owner.isStopped()) throw thrown;
       const error = sealFailure({ ...describe(thrown), details: "" }, scope.codec, job);
       await this.#keep(execution, new Uint8Array(REJECTED_RESULT_BYTES), error);
       return { failed: { name, error } };

@@ -60,7 +60,7 @@ export class Waits {
   };
 
   readonly receive = (name: string, options: ReceiveOptions = {}): Wait => {
-    this.#begin();
+    this.#checkCanWait();
     checked(() => check.text("name", name, NAME_BYTES_MAX, 1));
     const handles = this.#signals.get(name) ?? [];
     for (const handle of handles) {
@@ -95,11 +95,6 @@ export class Waits {
     });
   };
 
-  #begin(): void {
-    this.#checkCanWait();
-    this.#steps.noteCall();
-  }
-
   #checkCanWait(): void {
     if (this.#steps.owner.isGrouped())
       throw notKept(Permanent, "A group handler cannot wait for a step; register the handler with handle()");
@@ -111,7 +106,7 @@ export class Waits {
   }
 
   #named(name: string, type: StepTypeJson, describe: () => NewWait, output?: StandardSchemaV1): Wait {
-    this.#begin();
+    this.#checkCanWait();
     const { journal } = this.#steps;
     journal.claim(name, type);
     try {
@@ -124,7 +119,7 @@ export class Waits {
 
   /** A replay does not call `describe`, so the arguments of a wait matter only when it opens. */
   #create(id: StepIdJson, describe: () => NewWait, output?: StandardSchemaV1): Wait {
-    const { journal, opener } = this.#steps;
+    const { journal, opener, failures, branches } = this.#steps;
     const entry: Entry = { id, output };
     const record = journal.record(id);
     if (!record) journal.replaying = false;
@@ -132,6 +127,11 @@ export class Waits {
     if (!record || (id.signalNumber && !record.openedAt)) {
       entry.unopened = true;
       opener.add(entry, checked(describe));
+    }
+    // A branch that continues after the handler has thrown records no step.
+    if (!branches.closed) {
+      if (entry.unopened) failures.noteNewStep();
+      else failures.noteReplayedStep(record);
     }
     const handle = new LazyPromise(async () => (await this.#all([entry]))[0]);
     this.#entries.set(handle, entry);
@@ -192,9 +192,11 @@ export class Waits {
     const { journal, branches, owner } = this.#steps;
     const records = entries.map((entry) => this.#record(entry));
     for (const entry of entries) entry.read = true;
-    for (const record of records) if (journal.markRead(record)) traceWait(record, owner.job.metadata);
+    const unread = records.filter((record) => journal.markRead(record));
+    for (const record of unread) traceWait(record, owner.job.metadata);
     const [failed, ...others] = records.filter((record) => record.state === "STEP_STATE_FAILED");
-    if (failed) return this.#steps.throwFailure(failed, others);
+    // An earlier attempt since the last suspension may have read the same records.
+    if (failed) return this.#steps.throwFailure(failed, others, unread.length > 0 && owner.job.attempt === 1);
     // A schema may be asynchronous.
     return branches.track(() => Promise.all(entries.map((entry) => this.#value(entry))));
   }
