@@ -7,6 +7,7 @@ from harness.durable import child, durable_job, json_payload, op, record, timer
 from harness.faults import NO_LEADER, Rejection
 from harness.vectors import VECTORS, decrypt, encrypt
 
+OPENED = {"seconds": 1_700_000_000}
 ENCRYPTED_RESULT = b"\0encrypted;key=2\0"
 
 
@@ -49,7 +50,7 @@ def test_rule_25_waits_are_opened_once_and_matched_by_name(node, connect):
     calls = len(node.open_steps.requests)
     timeline = [
         record("child", "c", 2, result=b"[]"),
-        record("signal", "a", 3, signal_number=1, payload=json_payload(None), message_id="id"),
+        record("signal", "a", 3, signal_number=1, payload=json_payload(None), message_id="id", opened_at=OPENED),
         record("event", "b", 4, "timed_out", event="paid"),
         record("timer", "a", 5),
     ]
@@ -66,6 +67,13 @@ def test_rule_25_waits_are_opened_once_and_matched_by_name(node, connect):
         durable_job(child("a"), timeline=[record("timer", "a")]),
     ):
         assert failure(session.run(changed)) == ("StepMismatch", False)
+
+
+def test_rule_25_wait_for_an_early_signal_is_opened_once(node, connect):
+    _, session = connect()
+    early = record("signal", "a", 1, signal_number=1, payload=json_payload(7), message_id="id")
+    assert result(session.run(durable_job(op("signal", "a"), timeline=[early]))) == [{"payload": 7}]
+    assert [(step.name, step.signal.number) for step in new_steps(node)] == [("a", 1)]
 
 
 def test_rule_26_suspension_lists_pending_steps_and_cannot_be_swallowed(node, connect):
@@ -170,7 +178,7 @@ def test_waits_decrypt_their_results_and_children_are_encrypted(node, connect, k
     [signal] = VECTORS["signals"]
     event = next(vector for vector in VECTORS["payloads"] if vector["kind"] == "event:order.paid")
     timeline = [
-        record("signal", signal["signal"], 1, signal_number=1, payload=payload(signal)),
+        record("signal", signal["signal"], 1, signal_number=1, payload=payload(signal), opened_at=OPENED),
         record("event", "paid", 2, event="order.paid", payload=payload(event)),
         record("child", "pay", 3, child_kind="pay", result=ENCRYPTED_RESULT + encrypt("result", "pay", b"[7]")),
     ]
