@@ -285,6 +285,34 @@ fn add_settings(bed: &mut Harness) {
     );
 }
 
+/// Adds a child job with so many signals that the cancellation of its sibling is left for the next log entry.
+fn add_steps(bed: &mut Harness) {
+    bed.enqueue(shop_job(6));
+    let step = |name: &str| NewStep {
+        name: name.into(),
+        wait: NewWait::Child { detached: false },
+    };
+    let open = OpenSteps {
+        tenant: SHOP.into(),
+        job: JobId(6),
+        lease: bed.row(6).lease.unwrap().id,
+        steps: vec![step("first"), step("second")],
+        children: vec![shop_job(7), shop_job(8)],
+        after: 0,
+    };
+    accept(bed, StepCommand::Open(open));
+    let signal = |id: usize| NewSignal {
+        tenant: SHOP.into(),
+        job: JobId(7),
+        id: id.to_string().into(),
+        name: "vote".into(),
+        payload: Payload::default(),
+    };
+    let signals = (0..ranges::SIGNALS_MAX).map(|id| StepCommand::Signal(signal(id)).into());
+    bed.all(signals.collect());
+    bed.end(6, succeeded());
+}
+
 /// Returns a state in which the tenant has rows of every kind that a tenant can own.
 fn populated(level: u32) -> Harness {
     let mut bed = Harness::at_level(level);
@@ -293,6 +321,9 @@ fn populated(level: u32) -> Harness {
     add_jobs(&mut bed);
     add_workflow(&mut bed);
     add_automation(&mut bed);
+    if Feature::DurableFunctions.is_active_at(level) {
+        add_steps(&mut bed);
+    }
     bed
 }
 
