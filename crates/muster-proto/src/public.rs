@@ -1193,6 +1193,8 @@ pub struct Step {
     pub name: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "2")]
     pub result: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "3")]
+    pub position: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StepId {
@@ -1243,6 +1245,8 @@ pub struct StepRecord {
     pub child_state: i32,
     #[prost(bool, tag = "20")]
     pub detached: bool,
+    #[prost(uint32, tag = "21")]
+    pub opened_position: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Attempt {

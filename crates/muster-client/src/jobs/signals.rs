@@ -164,6 +164,7 @@ mod tests {
             steps: vec![v1::Step {
                 name: "charge".into(),
                 result: codec.seal_result("shop", "order", "a", "7".into()),
+                position: 1,
             }],
             timeline: vec![
                 record("charge", v1::StepType::Function),

@@ -174,7 +174,9 @@ impl Context {
         let steps = self.steps();
         let _call = steps.waits.begin_call()?;
         let mut reservation = steps.reserve(name)?;
-        let result = if let Some(stored) = self.stored_outcome(name) {
+        let result = if steps.waits.step_type(&step_id(name)) == Some(v1::StepType::Function) {
+            Err(self.read_failure(&step_id(name)).await)
+        } else if let Some(stored) = self.stored_result(name) {
             stored
         } else {
             steps.waits.end_replay();
@@ -193,16 +195,13 @@ impl Context {
         result
     }
 
-    /// Returns the outcome that the job has stored for a function step, if any.
-    fn stored_outcome<T: DeserializeOwned>(&self, name: &str) -> Option<Result<T, JobError>> {
+    /// Returns the result that the job has stored for a function step, or an error if a wait has the name.
+    fn stored_result<T: DeserializeOwned>(&self, name: &str) -> Option<Result<T, JobError>> {
         let steps = self.steps();
         let known = steps.done.lock().get(name).cloned();
         let Some(known) = known else {
-            let id = step_id(name);
-            return Some(Err(match steps.waits.step_type(&id)? {
-                v1::StepType::Function => self.read_failure(&id),
-                stored => mismatch(name, stored, v1::StepType::Function),
-            }));
+            let stored = steps.waits.step_type(&step_id(name))?;
+            return Some(Err(mismatch(name, stored, v1::StepType::Function)));
         };
         Some(match steps.codec().open_result(self.tenant(), self.kind(), known) {
             Ok(plain) => serde_json::from_slice(&plain).map_err(|error| unreadable(name, &error)),
@@ -254,7 +253,7 @@ impl Context {
             error: Some(stored),
             ..v1::StepRecord::default()
         }]);
-        self.read_failure(&step_id(name))
+        self.read_failure(&step_id(name)).await
     }
 
     async fn keep_step(&self, name: &str, result: Bytes, error: Option<v1::JobError>) -> Result<(), JobError> {
@@ -262,16 +261,22 @@ impl Context {
         let message = v1::KeepStepRequest {
             job_id: self.job_id().to_string(),
             fence: self.fence(),
-            step: Some(v1::Step {
-                name: name.to_owned(),
-                result,
-            }),
+            step: Some(function_result(name.to_owned(), result)),
             error,
         };
         let failed = |error: Error| not_kept(name, has_error, &error);
         let client = self.steps().client.with_tenant(self.tenant()).map_err(failed)?;
         let sent = client.call(rpc!(WorkerServiceClient::keep_step), message);
         sent.await.map(drop).map_err(failed)
+    }
+}
+
+/// Returns the result of a function step, without the position that the cluster assigns.
+pub(super) fn function_result(name: String, result: Bytes) -> v1::Step {
+    v1::Step {
+        name,
+        result,
+        position: 0,
     }
 }
 

@@ -14,6 +14,7 @@ use super::context::{Context, StopReason};
 use super::failure::JobError;
 use super::notes::Notes;
 use super::state::State;
+use super::step::function_result;
 use super::test_waits::{TestWaits, WaitInterceptor};
 use crate::jobs::definition::{JSON, Job};
 use crate::jobs::id::JobId;
@@ -87,7 +88,7 @@ impl TestContext {
     /// Adds the result of a step as if an earlier attempt had stored it, so that the handler skips that step.
     pub fn with_step(self, name: impl Into<String>, result: impl Serialize) -> Self {
         let (name, result) = (name.into(), json(result));
-        self.change(|job| job.steps.push(v1::Step { name, result }))
+        self.change(|job| job.steps.push(function_result(name, result)))
     }
 
     /// Sets the checkpoint that an earlier attempt saved.
@@ -269,7 +270,7 @@ impl TestContext {
         v1::LeasedJob {
             attempt,
             fence: next_fence(),
-            steps: steps.map(|(name, result)| v1::Step { name, result }).collect(),
+            steps: steps.map(|(name, result)| function_result(name, result)).collect(),
             timeline: context.steps().waits().records(),
             checkpoint: self.checkpoint().unwrap_or_default(),
             ..self.job.clone()

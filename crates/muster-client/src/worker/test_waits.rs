@@ -84,6 +84,14 @@ impl TestWaits {
             record.awaited = awaited.iter().any(is_same);
         }
         let mut position = timeline.iter().map(|record| record.position).max().unwrap_or(0);
+        // A function that failed in the last run has no position yet.
+        for record in timeline
+            .iter_mut()
+            .filter(|record| record.position == 0 && !is_pending(record))
+        {
+            position += 1;
+            record.position = position;
+        }
         let completed_at = self.now.map(Into::into);
         self.supplied.retain(|outcome| {
             let receives = |record: &v1::StepRecord| record.name == outcome.name && record.r#type == outcome.r#type;

@@ -82,9 +82,20 @@ impl Flow {
 
     /// Runs one attempt of a job that has these records.
     async fn run(&mut self, timeline: Vec<v1::StepRecord>) -> Outcome {
+        self.run_with_results(&[], timeline).await
+    }
+
+    /// Like [`Self::run`], for a job that has also stored `null` as the result of these function steps.
+    async fn run_with_results(&mut self, functions: &[&str], timeline: Vec<v1::StepRecord>) -> Outcome {
+        let result = |name: &&str| v1::Step {
+            name: (*name).to_owned(),
+            result: "null".into(),
+            position: 0,
+        };
         self.fence += 1;
         self.lines.clear();
         let job = v1::LeasedJob {
+            steps: functions.iter().map(result).collect(),
             timeline,
             ..leased(self.fence, "flow", "")
         };
@@ -305,24 +316,64 @@ async fn compensated_failure_is_not_marked_for_redrive() {
 }
 
 #[tokio::test]
-async fn joined_wait_is_a_compensation_only_if_it_was_opened_after_the_failure() {
+async fn earlier_steps_of_a_joined_branch_are_no_compensation() {
     async fn both(context: Context) -> Result<String, JobError> {
-        let (first, second) = tokio::join!(context.call("a", Pack(1)), context.sleep_for("b", HOUR));
+        let sibling = async {
+            context.sleep_for("b", HOUR).await?;
+            context.step("c", async || Ok::<_, JobError>(())).await
+        };
+        let (first, second) = tokio::join!(context.call("a", Pack(1)), sibling);
         second?;
         Ok(first?.to_string())
     }
-    let at = |seconds: u64| Some((std::time::UNIX_EPOCH + Duration::from_secs(seconds)).into());
     let mut flow = Flow::start(both).await;
-    for (opened, expected) in [(1, r#"dead ChildFailed ["a"]"#), (3, "dead ChildFailed []")] {
-        let failed = v1::StepRecord {
-            completed_at: at(2),
-            ..dead_child("a", 1)
+    let timeline = vec![dead_child("a", 5), record(StepType::Timer, "b", 3)];
+    let outcome = flow.run_with_results(&["c"], timeline).await;
+    assert_eq!(describe(outcome), r#"dead ChildFailed ["a"]"#);
+}
+
+/// Returns the record of the signal `go` with this number, whose wait was opened at `opened`.
+fn go(number: u32, opened: u32, position: u32) -> v1::StepRecord {
+    v1::StepRecord {
+        signal_number: number,
+        opened_position: opened,
+        opened_at: Some(std::time::UNIX_EPOCH.into()),
+        message_id: format!("go-{number}"),
+        ..record(StepType::Signal, "go", position)
+    }
+}
+
+#[tokio::test]
+async fn branches_receive_outcomes_in_log_order() {
+    async fn both(context: Context) -> Result<String, JobError> {
+        let branch = async |name: &str| {
+            context.sleep_for(name, HOUR).await?;
+            Ok::<_, JobError>(context.receive("go", None).await?.unwrap().id)
         };
-        let timer = v1::StepRecord {
-            opened_at: at(opened),
-            ..record(StepType::Timer, "b", 2)
+        let (a, b) = tokio::try_join!(branch("a"), branch("b"))?;
+        Ok(format!("a={a} b={b}"))
+    }
+    let mut flow = Flow::start(both).await;
+    let timer = |name, position| record(StepType::Timer, name, position);
+    let timeline = vec![timer("b", 3), go(1, 4, 5), timer("a", 6), go(2, 7, 8)];
+    assert_eq!(describe(flow.run(timeline).await), "a=go-2 b=go-1");
+}
+
+#[tokio::test]
+async fn signal_name_in_two_concurrent_branches_fails_the_job() {
+    async fn both(context: Context) -> Result<String, JobError> {
+        let branch = async |name: &str| {
+            context.step(name, async || Ok::<_, JobError>(())).await?;
+            context.receive("go", None).await
         };
-        assert_eq!(describe(flow.run(vec![failed, timer]).await), expected);
+        let _ignored = tokio::join!(branch("a"), branch("b"));
+        Ok("swallowed".to_owned())
+    }
+    let mut flow = Flow::start(both).await;
+    for timeline in [Vec::new(), vec![go(1, 4, 1), go(2, 6, 2)]] {
+        let outcome = flow.run_with_results(&["a", "b"], timeline).await;
+        assert_eq!(describe(outcome.clone()), "dead StepNotKept []");
+        assert!(error_message(outcome).contains(r#"the signal "go" is received by two concurrent branches"#));
     }
 }
 

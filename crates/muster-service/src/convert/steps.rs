@@ -12,6 +12,7 @@ pub(super) fn function_results(steps: &[Step]) -> Vec<v1::Step> {
     let convert = |step: &Step| v1::Step {
         name: step.name.to_string(),
         result: step.result.clone(),
+        position: step.position,
     };
     let results = steps.iter().filter(|step| step.is_function_result());
     results.map(convert).collect()
@@ -52,6 +53,7 @@ fn record_without_data(step: &Step, suspensions: u32, time: TimeOfDay) -> v1::St
         }
         .into(),
         position: step.position,
+        opened_position: step.opened,
         opened_at: time.of(step.opened_at),
         completed_at: time.of(step.completed_at),
         until: time.of(step.due_at(time.0)),

@@ -35,7 +35,10 @@ async fn timer_resumes_the_job_with_its_steps() {
     advance(&server, HOUR).await;
     let second = Run::next(&node, "order").await;
     assert_eq!(second.job["attempt"], 1);
-    assert_eq!(second.job["steps"], json!([{ "name": "ask", "result": "MTc=" }]));
+    assert_eq!(
+        second.job["steps"],
+        json!([{ "name": "ask", "result": "MTc=", "position": 1 }])
+    );
     assert_eq!(column(&second.job["timeline"], "state"), ["STEP_STATE_SUCCEEDED"]);
     assert_eq!(second.job["timeline"][0]["awaited"], true);
 

@@ -176,14 +176,16 @@ impl Context {
 
     /// Opens a wait for the job's next signal with this name. After a timeout, the result is `None`.
     ///
-    /// The job stores its signals in order, so a signal that was sent before the wait is received too.
+    /// The job stores its signals in order, so a signal that was sent before the wait is received too. The job
+    /// fails permanently if a concurrent branch of the handler is receiving the same name.
     pub async fn listen(
         &self,
         name: &str,
         timeout: Option<Duration>,
     ) -> Result<StepHandle<Option<ReceivedEvent>>, JobError> {
         let waits = self.steps().waits();
-        let id = waits.timeline(|timeline| timeline.next_signal(name));
+        let _receiving = waits.begin_listening(name).await?;
+        let (id, is_continued) = waits.timeline(|timeline| timeline.next_signal(name));
         let mut reservation = SignalReservation {
             waits,
             id: &id,
@@ -195,9 +197,12 @@ impl Context {
                 timeout: timeout_to_proto(timeout)?,
             }))
         };
-        let opened = self.open_wait(&id, v1::StepType::Signal, wait).await;
-        reservation.is_open = opened.is_ok();
-        opened.map(|()| StepHandle::new(self, id.clone(), message))
+        self.open_wait(&id, v1::StepType::Signal, wait).await?;
+        let opened = waits.timeline(|timeline| timeline.satisfied_at(std::slice::from_ref(&id), 0));
+        // The log does not show when a wait that lost a race was continued.
+        waits.take_turn(if is_continued { u32::MAX } else { opened }).await;
+        reservation.is_open = true;
+        Ok(StepHandle::new(self, id.clone(), message))
     }
 
     /// Suspends the job until its next signal with this name arrives. Returns `None` if the wait times out. See

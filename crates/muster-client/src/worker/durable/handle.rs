@@ -134,7 +134,7 @@ impl Context {
     }
 
     /// Like [`Self::gather`], but for steps with different result types. Afterwards, [`StepHandle::result`] returns each
-    /// result immediately.
+    /// result without suspending the job.
     pub async fn wait_all(&self, steps: &[&AnyStep]) -> Result<(), JobError> {
         let ids = distinct_ids(steps);
         self.steps().waits().wait(ids.clone(), ids.len()).await?;
@@ -146,7 +146,7 @@ impl Context {
     }
 
     /// Waits for the first of the steps to complete or fail, and returns its index in `steps`. Every replay has the same
-    /// winner, whose [`StepHandle::result`] returns immediately.
+    /// winner, whose [`StepHandle::result`] does not suspend the job.
     ///
     /// The other steps stay open. A wait for a signal that loses the race is returned again by the next
     /// [`Self::listen`] or [`Self::receive`] for that name, so no signal is lost. Use this method instead of
@@ -186,7 +186,11 @@ impl Context {
     }
 
     /// Returns the error for a function step that was stored as failed.
-    pub(in crate::worker) fn read_failure(&self, id: &v1::StepId) -> JobError {
+    pub(in crate::worker) async fn read_failure(&self, id: &v1::StepId) -> JobError {
+        let waits = self.steps().waits();
+        let position = waits.timeline(|timeline| timeline.satisfied_at(std::slice::from_ref(id), 1));
+        // A failure of this run has no position, and follows every stored outcome.
+        waits.take_turn(if position == 0 { u32::MAX } else { position }).await;
         self.failure_of(self.decrypted(self.mark_read(id)))
     }
 

@@ -3,6 +3,7 @@
 mod calls;
 mod handle;
 mod open;
+mod order;
 mod suspension;
 mod timeline;
 

@@ -32,10 +32,7 @@ impl Context {
             // The cluster must record when the handler reached the signal, because a redrive from that signal discards
             // the steps after this position.
             Some(_) if is_unopened_signal => {}
-            Some(stored) if stored == step_type => {
-                waits.discount_earlier_wait(id);
-                return Ok(());
-            }
+            Some(stored) if stored == step_type => return Ok(()),
             Some(stored) => return Err(mismatch(&id.name, stored, step_type)),
             None => waits.end_replay(),
         }

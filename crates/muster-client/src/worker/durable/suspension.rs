@@ -9,6 +9,7 @@ use muster_proto::v1;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::order::Order;
 use super::timeline::Timeline;
 use crate::worker::failure::JobError;
 
@@ -30,6 +31,7 @@ pub(in crate::worker) struct Waits {
 #[derive(Debug, Default)]
 struct State {
     timeline: Timeline,
+    order: Order,
     /// True while [`Waits::drive`] is running the handler.
     is_driven: bool,
     /// Number of step calls that have started, and that have not finished.
@@ -40,6 +42,8 @@ struct State {
     waiters: BTreeMap<u64, Waiter>,
     /// The outcome to report instead of a suspension, because the cluster cannot open a wait at the moment.
     postponement: Option<Box<JobError>>,
+    /// The error that ends the attempt at once, because two branches receive the same signal name.
+    conflict: Option<Box<JobError>>,
     /// The attempt's outcome, once it has been decided without the handler.
     interruption: Option<Box<JobError>>,
     /// The steps whose functions have added a follow-up job in this attempt, and whether each step has been stored.
@@ -63,7 +67,7 @@ impl Waiter {
 impl State {
     /// Returns the outcome to report if no branch of the handler can continue.
     fn outcome_if_idle(&self) -> Option<JobError> {
-        if self.in_flight > 0 {
+        if self.in_flight > 0 || self.order.has_turns() {
             return None;
         }
         if let Some(postponement) = self.postponement.as_deref() {
@@ -120,12 +124,24 @@ impl Drop for Registration<'_> {
     }
 }
 
+/// A guard for the signal names that a branch is receiving.
+pub(super) struct Receiving<'a>(&'a Waits, Vec<String>);
+
+impl Drop for Receiving<'_> {
+    fn drop(&mut self) {
+        self.0.state.lock().order.stop_receiving(&self.1);
+    }
+}
+
 /// A guard that releases the waiters in tasks that outlive the handler.
 struct Driving<'a>(&'a Waits);
 
 impl Drop for Driving<'_> {
     fn drop(&mut self) {
-        self.0.state.lock().is_driven = false;
+        let mut state = self.0.state.lock();
+        state.is_driven = false;
+        state.order.release_all();
+        drop(state);
         self.0.progress.notify_waiters();
     }
 }
@@ -151,13 +167,22 @@ impl Waits {
         let _driving = Driving(self);
         tokio::select! {
             biased;
-            result = handler => result,
+            result = handler => self.state.lock().conflict.as_deref().cloned().map_or(result, Err),
             outcome = self.interrupt_when_idle() => Err(outcome),
         }
     }
 
     async fn interrupt_when_idle(&self) -> JobError {
         loop {
+            if let Some(conflict) = self.interrupt_if_conflicting() {
+                return conflict;
+            }
+            if self.state.lock().order.has_turns() {
+                // Every branch that can continue runs until it needs a turn too.
+                tokio::task::yield_now().await;
+                self.state.lock().order.release_first();
+                continue;
+            }
             let Some(version) = self.version_if_idle() else {
                 self.idle.notified().await;
                 continue;
@@ -168,6 +193,13 @@ impl Waits {
                 return outcome;
             }
         }
+    }
+
+    fn interrupt_if_conflicting(&self) -> Option<JobError> {
+        let mut state = self.state.lock();
+        let conflict = state.conflict.clone()?;
+        state.interruption = Some(conflict.clone());
+        Some(*conflict)
     }
 
     fn version_if_idle(&self) -> Option<u64> {
@@ -242,15 +274,6 @@ impl Waits {
         Ok(InFlight(self))
     }
 
-    /// Excludes a replayed wait from the number of step calls if it was opened before the last failure. It is then no
-    /// compensation, even if another branch of the handler replays it after that failure has been read.
-    pub(super) fn discount_earlier_wait(&self, id: &v1::StepId) {
-        let mut state = self.state.lock();
-        if state.timeline.precedes_failure(id) {
-            state.calls -= 1;
-        }
-    }
-
     /// Records that the calling step function, if any, has added a follow-up job.
     pub(in crate::worker) fn note_follow_up(&self) {
         if let Ok(name) = IN_STEP_FUNCTION.try_with(String::clone) {
@@ -274,9 +297,41 @@ impl Waits {
         self.state.lock().wait_error().map_or(Ok(()), Err)
     }
 
-    /// Waits until `count` of the distinct `steps` have completed.
+    /// Starts a new wait for a signal. If another branch is receiving that name, the attempt fails, and the handler is
+    /// dropped without seeing the error.
+    pub(super) async fn begin_listening(&self, name: &str) -> Result<Receiving<'_>, JobError> {
+        let names = vec![name.to_owned()];
+        let checked = self.change(|state| {
+            let checked = state.order.check_not_receiving(name);
+            checked.map(|()| state.order.start_receiving(&names))
+        });
+        if let Err(conflict) = checked {
+            self.change(|state| state.conflict = Some(Box::new(conflict)));
+            return Err(self.until(State::wait_error).await);
+        }
+        Ok(Receiving(self, names))
+    }
+
+    /// Waits until the branches that receive earlier outcomes have continued.
+    pub(super) async fn take_turn(&self, position: u32) {
+        if let Some(turn) = self.change(|state| state.is_driven.then(|| state.order.add_turn(position))) {
+            let _closed = turn.await;
+        }
+    }
+
+    /// Waits until `count` of the distinct `steps` have completed, and then for the caller's turn.
     pub(super) async fn wait(&self, steps: Vec<v1::StepId>, count: usize) -> Result<(), JobError> {
         self.check_may_wait()?;
+        let signals = steps.iter().filter(|id| id.signal_number != 0);
+        let receiving = Receiving(self, signals.map(|id| id.name.clone()).collect());
+        self.state.lock().order.start_receiving(&receiving.1);
+        self.until_completed(steps.clone(), count).await?;
+        let position = self.timeline(|timeline| timeline.satisfied_at(&steps, count));
+        self.take_turn(position).await;
+        Ok(())
+    }
+
+    async fn until_completed(&self, steps: Vec<v1::StepId>, count: usize) -> Result<(), JobError> {
         let waiter = Waiter { steps, count };
         if self.timeline(|timeline| waiter.remaining(timeline)) == 0 {
             return Ok(());

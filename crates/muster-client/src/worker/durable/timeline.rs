@@ -14,8 +14,6 @@ pub(super) struct Timeline {
     signals: HashMap<String, SignalNumbers>,
     /// The waits for signals that this attempt has opened.
     opened_signals: HashSet<v1::StepId>,
-    /// The time of the failure that the handler has read most recently.
-    failed_at: Option<prost_types::Timestamp>,
     /// True while a resumed handler is repeating the code that it ran before it was suspended.
     pub(super) is_replaying: bool,
 }
@@ -111,21 +109,20 @@ impl Timeline {
         let is_first = entry.is_new && !entry.is_read;
         entry.is_read = true;
         self.is_replaying &= !is_first;
-        if entry.record.state() == v1::StepState::Failed {
-            self.failed_at = entry.record.completed_at;
-        }
         if let Some(numbers) = self.signals.get_mut(&id.name) {
             numbers.released.remove(&id.signal_number);
         }
         Some((entry.record.clone(), is_first))
     }
 
-    /// Returns true if the wait was opened before the failure that the handler has read most recently.
-    pub(super) fn precedes_failure(&self, id: &v1::StepId) -> bool {
-        let opened_at = self.get(id).and_then(|record| record.opened_at);
-        opened_at
-            .zip(self.failed_at)
-            .is_some_and(|(opened, failed)| (opened.seconds, opened.nanos) < (failed.seconds, failed.nanos))
+    /// Returns the position at which all of these steps were open, and `count` of them had completed.
+    pub(super) fn satisfied_at(&self, ids: &[v1::StepId], count: usize) -> u32 {
+        let records = || ids.iter().filter_map(|id| self.get(id));
+        let completed = records().filter(|record| is_complete(record));
+        let mut positions: Vec<u32> = completed.map(|record| record.position).collect();
+        positions.sort_unstable();
+        let opened = records().map(|record| record.opened_position);
+        positions.into_iter().take(count).chain(opened).max().unwrap_or(0)
     }
 
     /// Returns true if the signal arrived before its wait, and no run of the handler has opened that wait yet.
@@ -142,15 +139,14 @@ impl Timeline {
         }
     }
 
-    /// Returns the ID for the handler's next wait for a signal with this name.
-    pub(super) fn next_signal(&mut self, name: &str) -> v1::StepId {
+    /// Returns the ID for the handler's next wait for a signal with this name, and whether an earlier wait had that ID.
+    pub(super) fn next_signal(&mut self, name: &str) -> (v1::StepId, bool) {
         let numbers = self.signals.entry(name.to_owned()).or_default();
-        let signal_number = numbers.released.pop_first().unwrap_or(numbers.highest + 1);
+        let released = numbers.released.pop_first();
+        let signal_number = released.unwrap_or(numbers.highest + 1);
         numbers.highest = numbers.highest.max(signal_number);
-        v1::StepId {
-            name: name.to_owned(),
-            signal_number,
-        }
+        let name = name.to_owned();
+        (v1::StepId { name, signal_number }, released.is_some())
     }
 
     /// Passes an unread signal on to the next wait for its name. Other steps are ignored.

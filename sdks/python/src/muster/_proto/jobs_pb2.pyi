@@ -647,12 +647,14 @@ class Progress(_message.Message):
     def __init__(self, done: _Optional[int] = ..., total: _Optional[int] = ..., unit: _Optional[str] = ..., message: _Optional[str] = ..., at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class Step(_message.Message):
-    __slots__ = ("name", "result")
+    __slots__ = ("name", "result", "position")
     NAME_FIELD_NUMBER: _ClassVar[int]
     RESULT_FIELD_NUMBER: _ClassVar[int]
+    POSITION_FIELD_NUMBER: _ClassVar[int]
     name: str
     result: bytes
-    def __init__(self, name: _Optional[str] = ..., result: _Optional[bytes] = ...) -> None: ...
+    position: int
+    def __init__(self, name: _Optional[str] = ..., result: _Optional[bytes] = ..., position: _Optional[int] = ...) -> None: ...
 
 class StepId(_message.Message):
     __slots__ = ("name", "signal_number")
@@ -663,7 +665,7 @@ class StepId(_message.Message):
     def __init__(self, name: _Optional[str] = ..., signal_number: _Optional[int] = ...) -> None: ...
 
 class StepRecord(_message.Message):
-    __slots__ = ("name", "signal_number", "type", "state", "position", "opened_at", "completed_at", "until", "awaited", "result", "result_json", "payload", "error", "message_id", "event", "event_key", "child_id", "child_kind", "child_state", "detached")
+    __slots__ = ("name", "signal_number", "type", "state", "position", "opened_at", "completed_at", "until", "awaited", "result", "result_json", "payload", "error", "message_id", "event", "event_key", "child_id", "child_kind", "child_state", "detached", "opened_position")
     NAME_FIELD_NUMBER: _ClassVar[int]
     SIGNAL_NUMBER_FIELD_NUMBER: _ClassVar[int]
     TYPE_FIELD_NUMBER: _ClassVar[int]
@@ -684,6 +686,7 @@ class StepRecord(_message.Message):
     CHILD_KIND_FIELD_NUMBER: _ClassVar[int]
     CHILD_STATE_FIELD_NUMBER: _ClassVar[int]
     DETACHED_FIELD_NUMBER: _ClassVar[int]
+    OPENED_POSITION_FIELD_NUMBER: _ClassVar[int]
     name: str
     signal_number: int
     type: StepType
@@ -704,7 +707,8 @@ class StepRecord(_message.Message):
     child_kind: str
     child_state: JobState
     detached: bool
-    def __init__(self, name: _Optional[str] = ..., signal_number: _Optional[int] = ..., type: _Optional[_Union[StepType, str]] = ..., state: _Optional[_Union[StepState, str]] = ..., position: _Optional[int] = ..., opened_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., completed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., awaited: bool = ..., result: _Optional[bytes] = ..., result_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., payload: _Optional[_Union[Payload, _Mapping]] = ..., error: _Optional[_Union[JobError, _Mapping]] = ..., message_id: _Optional[str] = ..., event: _Optional[str] = ..., event_key: _Optional[str] = ..., child_id: _Optional[str] = ..., child_kind: _Optional[str] = ..., child_state: _Optional[_Union[JobState, str]] = ..., detached: bool = ...) -> None: ...
+    opened_position: int
+    def __init__(self, name: _Optional[str] = ..., signal_number: _Optional[int] = ..., type: _Optional[_Union[StepType, str]] = ..., state: _Optional[_Union[StepState, str]] = ..., position: _Optional[int] = ..., opened_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., completed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., awaited: bool = ..., result: _Optional[bytes] = ..., result_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., payload: _Optional[_Union[Payload, _Mapping]] = ..., error: _Optional[_Union[JobError, _Mapping]] = ..., message_id: _Optional[str] = ..., event: _Optional[str] = ..., event_key: _Optional[str] = ..., child_id: _Optional[str] = ..., child_kind: _Optional[str] = ..., child_state: _Optional[_Union[JobState, str]] = ..., detached: bool = ..., opened_position: _Optional[int] = ...) -> None: ...
 
 class Attempt(_message.Message):
     __slots__ = ("number", "fence", "worker", "node_id", "started_at", "ended_at", "end", "error", "log", "build", "suspended")
