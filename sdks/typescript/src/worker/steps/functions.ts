@@ -12,6 +12,8 @@ export interface Execution {
 }
 
 const currentExecution = new AsyncLocalStorage<Execution>();
+/** The number of step functions that are running in any job. */
+let runningInProcess = 0;
 
 export class Functions {
   readonly #running = new Set<Execution>();
@@ -28,10 +30,13 @@ export class Functions {
 
   async run(execution: Execution, run: () => unknown): Promise<unknown> {
     this.#running.add(execution);
+    runningInProcess++;
     try {
       return await currentExecution.run(execution, run);
     } finally {
       this.#running.delete(execution);
+      // On Node.js 20 and 22, an enabled storage slows down every promise in the process, including those of other jobs.
+      if (--runningInProcess === 0) currentExecution.disable();
     }
   }
 
