@@ -68,6 +68,77 @@ test("a race has the same winner in every replay, and a reminder loop loses no s
   assert.deepEqual(result, ["early", true, "a", "b"]);
 });
 
+test("Promise.race keeps its winner after the loser has completed too", async () => {
+  const { result } = await run(async (job) => {
+    const timers = [job.sleepFor("late", "2d"), job.sleepFor("early", "1d")];
+    const winner = await Promise.race(timers.map((timer) => timer.then(() => timer.name)));
+    await job.gather(timers);
+    return winner;
+  });
+  assert.equal(result, "early");
+});
+
+test("branches that receive a signal name one after the other keep their signals in a replay", async () => {
+  const { result } = await run(
+    (job) => {
+      const branch = async (name, delay) => {
+        await job.sleepFor(name, delay);
+        const { payload } = await job.receive("go");
+        return job.step(`use-${name}`, () => payload);
+      };
+      return Promise.all([branch("late", "2d"), branch("early", "1d")]);
+    },
+    { signals: { go: [1, 2] } },
+  );
+  assert.deepEqual(result, [2, 1]);
+});
+
+test("an asynchronous schema does not let a later branch take the signal of an earlier one", async () => {
+  const slow = defineJob("slow", {
+    output: z.number().refine(() =>
+      setImmediate()
+        .then(setImmediate)
+        .then(() => true),
+    ),
+  });
+  const { result } = await run(
+    (job) => {
+      const use = async (name) => {
+        const { payload } = await job.receive("go");
+        return job.step(name, () => payload);
+      };
+      return Promise.all([job.sleepFor("nap", "1d").then(() => use("a")), job.call("c", slow).then(() => use("b"))]);
+    },
+    { signals: { go: [1, 2] }, childResults: { c: 1 } },
+  );
+  assert.deepEqual(result, [2, 1]);
+});
+
+test("a branch whose turn comes after the handler has returned does not continue", async (t) => {
+  const effect = t.mock.fn();
+  const { outcome } = await run(async (job) => {
+    const timers = [job.sleepFor("early", 1), job.sleepFor("late", 2)];
+    await job.gather(timers);
+    await Promise.race([timers[0], timers[1].then(() => job.step("effect", effect))]);
+  });
+  for (let turn = 0; turn < 5; turn++) await setImmediate();
+  assert.deepEqual([outcome, effect.mock.callCount()], ["succeeded", 0]);
+});
+
+test("branches that wait for one signal name at the same time fail the job, even if the error is caught", async () => {
+  const signals = { go: [1, 2] };
+  const branches = (job) => ["a", "b"].map((name) => job.step(name, () => {}).then(() => job.receive("go")));
+  const { outcome, error } = await run((job) => Promise.allSettled(branches(job)), { signals });
+  assert.deepEqual([outcome, error?.name], ["permanent", "StepNotKept"]);
+  assert.match(error.message, /The signal "go" is received by two concurrent branches/);
+  const shared = async (job) => {
+    const waits = [job.receive("go"), job.receive("go")];
+    const [first, both] = await Promise.all([waits[0], job.gather(waits)]);
+    return [first, ...both].map(({ payload }) => payload);
+  };
+  assert.deepEqual((await run(shared, { signals })).result, [1, 1, 2]);
+});
+
 test("Promise.all suspends only after the steps of all branches have been stored", async () => {
   const ran = [];
   const branch = async (job, name, turns) => {

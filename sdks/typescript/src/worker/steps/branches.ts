@@ -31,6 +31,9 @@ interface Waiter {
 
 export class Branches {
   readonly #waiters = new Set<Waiter>();
+  /** The branches that can continue, with the lowest position first. */
+  readonly #turns: { position: number; run(): Promise<void> }[] = [];
+  #takingTurns = false;
   #inFlight = 0;
   #checkScheduled = false;
   #ended = false;
@@ -61,6 +64,27 @@ export class Branches {
     });
   }
 
+  /**
+   * Calls `read` after the branches that receive earlier outcomes have continued and made their next calls. Every run of
+   * the handler therefore receives the outcomes of its waits in the order of the cluster's log.
+   */
+  takeTurn<T>(position: number, read: () => Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const index = this.#turns.findLastIndex((other) => other.position <= position) + 1;
+      this.#turns.splice(index, 0, { position, run: () => read().then(resolve, reject) });
+      if (!this.#takingTurns) void this.track(() => this.#runTurns());
+    });
+  }
+
+  async #runTurns(): Promise<void> {
+    this.#takingTurns = true;
+    while (this.#turns.length > 0) {
+      await new Promise((resolve) => setImmediate(resolve));
+      await this.#turns.shift()?.run();
+    }
+    this.#takingTurns = false;
+  }
+
   /** Stops a branch that makes a step call after the interruption. */
   block(): Promise<never> {
     return this.wait(() => undefined) as Promise<never>;
@@ -85,6 +109,7 @@ export class Branches {
   /** Forgets the waiting branches, so that they cannot suspend the job. With an error, they throw it. */
   discardWaiters(error?: Error): void {
     if (error) for (const waiter of this.#waiters) waiter.reject(error);
+    else this.#turns.length = 0;
     this.#waiters.clear();
   }
 

@@ -6,19 +6,17 @@ import { isControlFlow, withCauses } from "../outcome.js";
 /** The number of errors that are searched for a wrapped failure. It exceeds the number of steps of a job. */
 const CAUSES_MAX = 10_000;
 
-export interface Failure {
+interface Failure {
   /** The failed steps of the call that threw the error. */
   readonly records: readonly StepRecordJson[];
-  /** Whether this run is the first to receive the failure, so that every replayed step precedes it. */
-  readonly isNew: boolean;
   compensated?: boolean;
 }
 
 export class Failures {
   readonly #thrown = new Map<unknown, Failure>();
 
-  add(error: Error, failure: Failure): void {
-    this.#thrown.set(error, failure);
+  add(error: Error, records: readonly StepRecordJson[]): void {
+    this.#thrown.set(error, { records });
   }
 
   /** Notes a new step, which compensates for the failures that the handler has received. */
@@ -26,16 +24,11 @@ export class Failures {
     for (const failure of this.#thrown.values()) failure.compensated = true;
   }
 
-  /**
-   * Notes a step of an earlier run. That run may have compensated with it, unless the step is known to precede the
-   * failure. A function that succeeded has no `record`, so its time is unknown.
-   */
-  noteReplayedStep(record: StepRecordJson | undefined): void {
-    const recordedAt = Date.parse(record?.openedAt ?? record?.completedAt ?? "");
+  /** Notes a step that an earlier run recorded at this position. It compensates for the failures that precede it. */
+  noteReplayedStep(recordedAt = 0): void {
     for (const failure of this.#thrown.values()) {
-      const precedes =
-        failure.isNew || failure.records.some(({ completedAt = "" }) => recordedAt < Date.parse(completedAt));
-      if (!precedes) failure.compensated = true;
+      // A function that has failed in this run has no position.
+      if (failure.records.every(({ position = Infinity }) => position < recordedAt)) failure.compensated = true;
     }
   }
 

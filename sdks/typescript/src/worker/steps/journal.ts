@@ -16,8 +16,10 @@ export function isCompleted(record: StepRecordJson | undefined): boolean {
   return record !== undefined && record.state !== "STEP_STATE_PENDING";
 }
 
+type StoredResult = StartedJob["steps"][number];
+
 export class Journal {
-  readonly #results: Map<string, Uint8Array>;
+  readonly #results: Map<string, StoredResult>;
   readonly #records = new Map<string, StepRecordJson>();
   /** The completed records that no earlier run of the handler has read. */
   readonly #unread = new Set<StepRecordJson>();
@@ -28,13 +30,13 @@ export class Journal {
   replaying: boolean;
 
   constructor({ steps, timeline = [] }: Pick<StartedJob, "steps" | "timeline">) {
-    this.#results = new Map(steps.map(({ name, result }) => [name, result]));
+    this.#results = new Map(steps.map((step) => [step.name, step]));
     this.replaying = timeline.some((record) => record.awaited);
     for (const record of timeline) this.#add(record, record.awaited ?? false);
   }
 
   /** The stored result of a function that succeeded. */
-  result(name: string): Uint8Array | undefined {
+  result(name: string): StoredResult | undefined {
     return this.#results.get(name);
   }
 

@@ -1,7 +1,6 @@
 // The steps of one attempt: its function steps, and the state that they share with its waits.
 
 import { clearTimeout, setTimeout } from "node:timers";
-import { setImmediate } from "node:timers/promises";
 import { failure, jobState } from "../../client/info.js";
 import * as check from "../../core/check.js";
 import { needsUpgrade, RequestError } from "../../core/errors.js";
@@ -56,17 +55,15 @@ export class Steps {
     this.opener = new Opener(owner, this.journal, this.branches);
   }
 
-  /** Throws the failure of the first of these records. `isNew` is true if no earlier run has received it. */
-  async throwFailure(first: StepRecordJson, others: readonly StepRecordJson[], isNew: boolean): Promise<never> {
+  /** Throws the failure of the first of these records. */
+  throwFailure(first: StepRecordJson, others: readonly StepRecordJson[]): never {
     const { name = "", childId = "", childKind } = first;
     const { job, scope } = this.owner;
     const stored = failure(scope.codec, { tenant: job.tenant, kind: childKind ?? job.kind }, first.error);
     const cause = { class: stored?.class ?? "", message: stored?.message ?? "" };
     const state = jobState(first.childState) ?? "succeeded";
     const error = state === "succeeded" ? new StepFailed(name, cause) : new ChildFailed(name, cause, childId, state);
-    // The other branches make their calls first, so that those are not mistaken for a compensation.
-    await this.branches.track(() => setImmediate());
-    this.failures.add(error, { records: [first, ...others], isNew });
+    this.failures.add(error, [first, ...others]);
     throw error;
   }
 
@@ -80,11 +77,10 @@ export class Steps {
     this.journal.claim(name, "STEP_TYPE_FUNCTION");
     let failed = this.journal.record({ name });
     const stored = this.journal.result(name);
-    const isNew = !stored && !failed;
-    if (isNew) this.failures.noteNewStep();
-    else this.failures.noteReplayedStep(failed);
+    if (stored || failed) this.failures.noteReplayedStep(stored?.position ?? failed?.position);
+    else this.failures.noteNewStep();
     try {
-      if (stored) return this.#read(name, stored);
+      if (stored) return this.#read(name, stored.result);
       if (!failed) {
         this.journal.replaying = false;
         // The function may cause the event that an earlier wait expects.
@@ -103,7 +99,9 @@ export class Steps {
       this.journal.release(name);
       throw error;
     }
-    return this.throwFailure(failed, [], isNew);
+    const fail = async (): Promise<never> => this.throwFailure(failed, []);
+    // A running function continues even if the handler has thrown, which discards the turns.
+    return this.functions.caller ? fail() : this.branches.takeTurn(failed.position ?? Infinity, fail);
   }
 
   /** Ends the waits inside step functions, which can neither complete nor suspend the job. */

@@ -14,6 +14,7 @@ import { checked, notKept, unreadable } from "./errors.js";
 import { isCompleted, keyOf, NAME_BYTES_MAX } from "./journal.js";
 import { LazyPromise } from "./lazy.js";
 import type { NewWait, Opening } from "./opener.js";
+import { Receivers } from "./receivers.js";
 import { childStep, delayStep, eventStep, signalStep, timeStep } from "./requests.js";
 import type { Steps } from "./steps.js";
 
@@ -24,6 +25,8 @@ interface Entry extends Opening {
   read?: boolean;
   /** Whether the wait has lost a race since a call last returned it. */
   lost?: boolean;
+  /** Whether a later `receive` has continued the wait. The log does not show when it did so. */
+  continued?: boolean;
 }
 
 /** How many of several waits a branch needs. With `none`, they only have to be open. */
@@ -34,6 +37,7 @@ export class Waits {
   readonly #entries = new Map<unknown, Entry>();
   /** The waits for each signal name, by number. */
   readonly #signals = new Map<string, Wait[]>();
+  readonly #receivers = new Receivers((error) => this.#steps.branches.interrupt(error));
 
   constructor(steps: Steps) {
     this.#steps = steps;
@@ -67,6 +71,7 @@ export class Waits {
       const entry = this.#entryOf(handle);
       if (!entry.lost || entry.read) continue;
       entry.lost = false;
+      entry.continued = true;
       return handle;
     }
     const signalNumber = handles.length + 1;
@@ -83,16 +88,12 @@ export class Waits {
 
   readonly race = (handles: readonly unknown[]): Promise<{ name: string; value: unknown }> => {
     const entries = this.#entriesOf(handles, 1);
-    return new LazyPromise(async () => {
-      await this.#until(entries, "one");
-      const position = (entry: Entry): number => this.#record(entry).position ?? 0;
-      const winner = entries
-        .filter((entry) => isCompleted(this.#record(entry)))
-        .reduce((first, entry) => (position(entry) < position(first) ? entry : first));
-      for (const entry of entries) entry.lost = entry !== winner;
-      const [value] = await this.#read([winner]);
-      return { name: winner.id.name ?? "", value };
-    });
+    const read = async (needed: Entry[]): Promise<{ name: string; value: unknown }> => {
+      for (const entry of entries) entry.lost = entry !== needed[0];
+      const [value] = await this.#read(needed);
+      return { name: needed[0]?.id.name ?? "", value };
+    };
+    return new LazyPromise(() => this.#whenCompleted(entries, "one", read));
   };
 
   #checkCanWait(): void {
@@ -131,7 +132,7 @@ export class Waits {
     // A branch that continues after the handler has thrown records no step.
     if (!branches.closed) {
       if (entry.unopened) failures.noteNewStep();
-      else failures.noteReplayedStep(record);
+      else failures.noteReplayedStep(record?.openedPosition);
     }
     const handle = new LazyPromise(async () => (await this.#all([entry]))[0]);
     this.#entries.set(handle, entry);
@@ -163,9 +164,22 @@ export class Waits {
     return this.#record(entry);
   }
 
-  async #all(entries: Entry[]): Promise<unknown[]> {
-    await this.#until(entries, "all");
-    return this.#read(entries);
+  #all(entries: Entry[]): Promise<unknown[]> {
+    return this.#whenCompleted(entries, "all", (needed) => this.#read(needed));
+  }
+
+  /** On the caller's turn, calls `read` with all waits once they have completed, or with the one that completed first. */
+  #whenCompleted<T>(entries: Entry[], need: "all" | "one", read: (needed: Entry[]) => Promise<T>): Promise<T> {
+    const position = (entry: Entry): number => this.#record(entry).position ?? 0;
+    const ids = entries.map(({ id }) => id);
+    return this.#receivers.during(ids, async () => {
+      await this.#until(entries, need);
+      const completed = entries.filter((entry) => isCompleted(this.#record(entry)));
+      const needed = need === "all" ? entries : completed.toSorted((a, b) => position(a) - position(b)).slice(0, 1);
+      const opened = entries.map((entry) => this.#record(entry).openedPosition ?? 0);
+      const ends = needed.map((entry) => (entry.continued ? Infinity : position(entry)));
+      return this.#steps.branches.takeTurn(Math.max(0, ...opened, ...ends), () => read(needed));
+    });
   }
 
   /** Resolves when all waits are open and enough of them have completed. Throws if one could not be opened. */
@@ -189,16 +203,14 @@ export class Waits {
 
   /** Returns the results of completed waits, or throws the first failure. */
   async #read(entries: Entry[]): Promise<unknown[]> {
-    const { journal, branches, owner } = this.#steps;
+    const { journal, owner } = this.#steps;
     const records = entries.map((entry) => this.#record(entry));
     for (const entry of entries) entry.read = true;
     const unread = records.filter((record) => journal.markRead(record));
     for (const record of unread) traceWait(record, owner.job.metadata);
     const [failed, ...others] = records.filter((record) => record.state === "STEP_STATE_FAILED");
-    // An earlier attempt since the last suspension may have read the same records.
-    if (failed) return this.#steps.throwFailure(failed, others, unread.length > 0 && owner.job.attempt === 1);
-    // A schema may be asynchronous.
-    return branches.track(() => Promise.all(entries.map((entry) => this.#value(entry))));
+    if (failed) this.#steps.throwFailure(failed, others);
+    return Promise.all(entries.map((entry) => this.#value(entry)));
   }
 
   async #value(entry: Entry): Promise<unknown> {
