@@ -474,9 +474,8 @@ def test_failure_waits_for_a_step_only_until_the_timeout_or_a_stop(app, stops):
     assert report.failed.error.message == "division by zero"
 
 
-def child(name, state, completed_at):
-    times = {"opened_at": {"seconds": 1}, "completed_at": {"seconds": completed_at}}
-    return record(name, "child", state, position=completed_at, child_id=name, result=b'{"weight":1}', **times)
+def child(name, state, position):
+    return record(name, "child", state, position=position, opened_position=1, child_id=name, result=b'{"weight":1}')
 
 
 @pytest.mark.parametrize("replayed", [False, True])
@@ -505,8 +504,22 @@ def test_replayed_compensation_still_counts(app, pack, in_task):
             await job.astep("undo", int)
             raise
 
-    failed = run_once(app, handler, child("a", "failed", 2), steps=[{"name": "undo", "result": b"0"}]).failed
+    undo = {"name": "undo", "result": b"0", "position": 3}
+    failed = run_once(app, handler, child("a", "failed", 2), steps=[undo]).failed
     assert (failed.not_retryable, failed.failed_steps) == (True, [])
+
+
+@pytest.mark.parametrize(("position", "failed_steps"), [(2, ["a"]), (4, [])])
+def test_replayed_step_in_another_thread_is_a_compensation_if_it_follows_the_failure(app, pack, position, failed_steps):
+    def handler(job):
+        try:
+            job.call("a", pack.prepare(1))
+        finally:
+            with ThreadPoolExecutor(1) as threads:
+                threads.submit(job.step, "undo", int).result()
+
+    undo = {"name": "undo", "result": b"0", "position": position}
+    assert run_once(app, handler, child("a", "failed", 3), steps=[undo]).failed.failed_steps == failed_steps
 
 
 @pytest.mark.parametrize(

@@ -51,19 +51,14 @@ class Failure:
         thread = threading.get_ident()
         return current_task() or (thread if thread == self._context._thread else None)
 
-    def is_compensated_by(self, record: pb.StepRecord | None, is_new: bool) -> bool:
+    def is_compensated_by(self, position: int | None) -> bool:
         """Returns whether the step that the caller is using was first recorded after the handler received the failure.
 
-        A replayed function that succeeded has no record, and therefore no time.
+        `position` is where an earlier run recorded the step, or `None` if the step is new.
         """
         branch = self._identify_branch()
         has_received = (branch and branch == self._branch) or self._exception in step_failures(sys.exc_info()[1])
         if not has_received and self._is_propagating and branch is not self._context._task:
             return False
-        if is_new:
-            return True
-        if record is None:
-            return bool(has_received)
-        # A function that has failed in this run has no time either, and is later than every replayed step.
-        failed_at = max(failed.completed_at.ToNanoseconds() for failed in self.records)
-        return 0 < failed_at <= (record.opened_at.ToNanoseconds() or record.completed_at.ToNanoseconds())
+        # A function that has failed in this run has no position, and is later than every replayed step.
+        return position is None or all(0 < failed.position < position for failed in self.records)

@@ -99,9 +99,15 @@ class Steps:
             raise
 
     def _note_compensation(self, key: StepKey, is_new: bool) -> None:
+        position = None if is_new else self._recorded_position(key)
         for exception, failure in list(self._uncompensated.items()):
-            if failure.is_compensated_by(self.records.get(key), is_new):
+            if failure.is_compensated_by(position):
                 self._uncompensated.pop(exception, None)
+
+    def _recorded_position(self, key: StepKey) -> int:
+        if record := self.records.get(key):
+            return record.opened_position
+        return next((step.position for step in self._context._job.steps if step.name == key[0]), 0)
 
     def failed_steps(self, exceptions: Sequence[StepFailed]) -> list[str]:
         """Returns the steps that a redrive runs again if these exceptions end the job."""

@@ -88,6 +88,7 @@ class Timeline:
     def _add(self, record: pb.StepRecord) -> pb.StepRecord:
         if len(self.records) >= _STEPS_MAX:
             raise NotDone(f"a job can have at most {_STEPS_MAX} steps", "INVALID_ARGUMENT", "OUT_OF_RANGE", "steps")
+        record.opened_position = self._position = self._position + 1
         self.records[record.name, record.signal_number] = record
         return record
 
@@ -125,7 +126,7 @@ class Timeline:
         """Adds the steps to a new lease."""
         for record in self.records.values():
             if record.type == pb.STEP_TYPE_FUNCTION and record.state == pb.STEP_STATE_SUCCEEDED:
-                lease.steps.add(name=record.name, result=record.result)
+                lease.steps.add(name=record.name, result=record.result, position=record.position)
             else:
                 lease.timeline.append(record)
 
