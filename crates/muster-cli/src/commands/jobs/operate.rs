@@ -31,8 +31,9 @@ pub struct RunNowArgs {
 pub(crate) async fn run_now(run: &Run, args: RunNowArgs) -> Result<(), Failure> {
     if !args.ids.is_empty() {
         let done = run.client.run_now(&args.ids).await;
-        let done =
-            done.map_err(|error| Failure::new("run jobs now", error).if_unknown("it is safe to retry the command"))?;
+        let hint = "check with muster job get before you retry, because a retry completes the next timer of a \
+            suspended job";
+        let done = done.map_err(|error| Failure::new("run jobs now", error).if_unknown(hint))?;
         return report_changes(run, "run", "made available to run now", done);
     }
     let filter = args.filter.search();
