@@ -82,7 +82,7 @@ const Row = ({ step, job, canRestart }: { step: StepRecord; job: Job; canRestart
       <time title={at}>{clock(at)}</time>
       <i class={toneOf(step.state)} />
       <div>
-        {canRestart && <button type="button" class="quiet" aria-label={`Redrive from here: ${step.name}`} onClick={() => redriveFromStep(job.id, step.name)}>Redrive from here</button>}
+        {canRestart && (!step.signalNumber || step.openedAt) && <button type="button" class="quiet" aria-label={`Redrive from here: ${step.name}`} onClick={() => redriveFromStep(job.id, step.name)}>Redrive from here</button>}
         <b>{step.name}</b> <StepState step={step} job={job} />
         <p>
           {describe(step)}

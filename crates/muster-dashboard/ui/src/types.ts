@@ -1337,6 +1337,7 @@ export type Progress = {
 export type Step = {
   name?: string;
   result?: string;
+  position?: number;
 };
 
 export type StepId = {
@@ -1365,6 +1366,7 @@ export type StepRecord = {
   childKind?: string;
   childState?: JobState;
   detached?: boolean;
+  openedPosition?: number;
 };
 
 export type Attempt = {

@@ -40,7 +40,7 @@ pub(super) fn periods(row: &JobRow) -> Vec<Period> {
         periods: Vec::with_capacity(2 * count + 2),
     };
     for (position, attempt) in attempts.into_iter().enumerate() {
-        if position == 1 && row.past.left_out > 0 {
+        if position > 0 && may_follow_omitted(row, position) {
             timeline.extend_to(attempt.from, Activity::Omitted(row.past.left_out));
         } else {
             // The row records only the last time at which the job became available.
@@ -57,6 +57,20 @@ pub(super) fn periods(row: &JobRow) -> Vec<Period> {
         timeline.wait_until(row.ended_at, Some(row.available_at));
     }
     timeline.periods
+}
+
+/// Returns whether attempts that the history does not retain may have run directly before the one at `position`.
+fn may_follow_omitted(row: &JobRow, position: usize) -> bool {
+    match row.past.left_out {
+        0 => false,
+        _ if row.suspensions == 0 => position == 1,
+        // Suspensions are dropped from anywhere. After a retained one they extend its wait, and after a failure they
+        // restart the numbering.
+        _ => {
+            let (before, attempt) = (&row.past.kept[position - 1], &row.past.kept[position]);
+            before.end != AttemptEnd::Suspended && attempt.number != before.number + u32::from(before.end.is_failure())
+        }
+    }
 }
 
 fn attempts(row: &JobRow) -> Vec<Period> {

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use muster_client::{Backoff, Client, Enqueue, JobId, RawJob};
-use muster_tests::{Cluster, eventually};
+use bytes::Bytes;
+use muster_client::{Backoff, Client, Context, Enqueue, JobError, JobId, RawJob, RawPayload, Worker};
+use muster_tests::{BackgroundWorker, Cluster, eventually};
 use serde_json::Value;
 
 use super::receiver::{Behavior, Receiver};
@@ -129,6 +130,46 @@ async fn the_leader_exports_the_waits_and_attempts_of_sampled_and_debug_jobs() {
         );
         assert!(!request.body.contains("private details"));
     }
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn suspensions_are_waits_and_dropped_ones_do_not_hide_a_failure() {
+    async fn durable(_: RawPayload, context: Context) -> Result<Bytes, JobError> {
+        context.receive("go", None).await?;
+        let flaky = if context.attempt() == 1 { Err("broken") } else { Ok(()) };
+        context.step("flaky", || std::future::ready(flaky)).await?;
+        for number in 0..30 {
+            context
+                .sleep_for(&format!("nap-{number}"), Duration::from_millis(2))
+                .await?;
+        }
+        Ok(Bytes::new())
+    }
+    let receiver = Receiver::start(Behavior::Respond(200)).await;
+    let cluster = Cluster::start_with(&format!("[tracing]\nendpoint = \"{}\"", receiver.url)).await;
+    let client = cluster.client().await;
+    let worker = BackgroundWorker::run(Worker::builder(&client).raw_handler("mail", durable).build().unwrap());
+    let job = enqueue(
+        &client,
+        "",
+        traced("01").backoff(Backoff::Fixed(Duration::from_millis(2))),
+    )
+    .await;
+    let is_suspended = || async { client.get(job).await.unwrap().is_suspended().then_some(()) };
+    eventually("the job waits for its signal", LONG, is_suspended).await;
+    cluster.muster(&format!("job signal {job} go")).await.assert_success();
+    client.wait(job, LONG).await.unwrap();
+
+    assert_eq!(
+        names(&spans(&receiver, job).await)[..5],
+        ["job mail", "attempt", "wait steps", "attempt", "omitted attempts"]
+    );
+    let page = cluster.muster(&format!("job get {job}")).await.assert_success().stdout;
+    assert!(
+        page.contains("12 attempts between the following ones are not shown"),
+        "{page}"
+    );
     worker.stop().await;
 }
 

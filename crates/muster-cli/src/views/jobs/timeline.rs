@@ -33,8 +33,19 @@ pub(crate) fn lines(job: &JobInfo) -> Vec<String> {
     };
     add_entry(job.enqueued_at, format!("accepted{origin}"));
     let mut since = job.enqueued_at;
+    // Suspensions are dropped from anywhere in the history, and other attempts only after the first one.
+    let has_gaps_anywhere = job.attempts_left_out > 0 && job.attempt_history.iter().any(|attempt| attempt.suspended);
+    if has_gaps_anywhere {
+        let count = human::count(job.attempts_left_out.into());
+        add_entry(
+            None,
+            format!("{count} attempts between the following ones are not shown"),
+        );
+    }
     for (position, attempt) in job.attempt_history.iter().enumerate() {
-        if position == 1 && job.attempts_left_out > 0 {
+        if has_gaps_anywhere && position > 0 {
+            since = None;
+        } else if position == 1 && job.attempts_left_out > 0 {
             add_entry(
                 None,
                 format!("{} more attempts", human::count(job.attempts_left_out.into())),

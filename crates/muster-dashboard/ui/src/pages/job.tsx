@@ -162,7 +162,7 @@ const story = (job: Job): Event[] => {
   if (first) events.push(attempt(first));
   // Of a job that ran before the upgrade from release 0.1 the last attempt is all that is known.
   else if (job.startedAt) events.push({ at: job.startedAt, tone: 'calm', title: `Attempt ${job.attempts ?? 1}`, more: error && <code class="text">{error}</code> });
-  if (job.attemptsLeftOut) events.push({ tone: 'calm', title: `${counted(job.attemptsLeftOut, 'attempt')} not shown` });
+  if (job.attemptsLeftOut) events.push({ tone: 'calm', title: `${counted(job.attemptsLeftOut, 'attempt')} not shown`, more: job.suspensions ? 'Suspensions are omitted from anywhere below.' : undefined });
   events.push(...others.map(attempt));
   if (job.cancelAsked && !ended(job.state)) {
     events.push({ tone: 'warn', title: 'Cancellation requested', more: job.cancelUntil && `If the handler does not stop, the job loses its lease ${ago(job.cancelUntil)}.` });
