@@ -3,7 +3,7 @@
 use muster_core::{BatchChange, BatchChanged, BatchCommand, EventCommand, Name, Occasion, Reply};
 use serde::{Deserialize, Serialize};
 
-use crate::{Effect, Id};
+use crate::{Effect, Id, digest};
 
 /// A change to a batch of jobs, as recorded in a test history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +58,8 @@ pub struct Published {
     pub id: Name,
     /// The event's name and key.
     pub topic: (Name, Name),
+    /// The digest of the event's payload.
+    pub payload: u64,
     /// The metadata that rule filters are matched against.
     pub metadata: Vec<(Name, Name)>,
     /// The matching rules and the jobs that they created, according to the reply. `None` if the event was a duplicate.
@@ -97,6 +99,7 @@ pub(crate) fn event_command_effect(command: &EventCommand, reply: &Reply) -> Opt
             tenant: event.call.tenant.clone(),
             id: event.id.clone(),
             topic: (event.call.kind.clone(), event.key.clone()),
+            payload: digest(&event.call.payload.data),
             metadata: event.call.metadata.clone(),
             jobs: done.as_ref().map(|done| {
                 done.jobs

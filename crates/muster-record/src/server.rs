@@ -277,6 +277,8 @@ pub enum Effect {
         fence: u64,
         /// The requested child jobs, including those of steps that already existed.
         children: Vec<Id>,
+        /// The requested delay or timeout of each wait that has one, in milliseconds. A timeout of 0 means none.
+        delays: Vec<(StepKey, u64)>,
     },
     /// A step was stored, opened or completed, or a signal arrived.
     StepChanged {

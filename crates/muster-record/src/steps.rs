@@ -1,8 +1,8 @@
 //! Test history records for the steps and signals of durable functions.
 
 use muster_core::{
-    AttemptOutcome, AttemptReport, JobSpec, JobState, Name, Reply, ReportReply, Step, StepCommand, StepSource,
-    StepState,
+    AttemptOutcome, AttemptReport, JobSpec, JobState, Name, NewStep, NewWait, Reply, ReportReply, Step, StepCommand,
+    StepSource, StepState,
 };
 use serde::{Deserialize, Serialize};
 
@@ -104,6 +104,8 @@ pub struct Signalled {
     pub id: Name,
     /// The signal's name, and its number according to the reply.
     pub key: StepKey,
+    /// The digest of the signal's payload.
+    pub payload: u64,
     /// Whether the job had already received the signal, according to the reply.
     pub existed: bool,
 }
@@ -129,18 +131,29 @@ pub(crate) fn parent_step(spec: &JobSpec) -> Option<ParentStep> {
     })
 }
 
+fn delay(step: &NewStep) -> Option<(StepKey, u64)> {
+    let (NewWait::Sleep(delay) | NewWait::Event { timeout: delay, .. } | NewWait::Signal { timeout: delay, .. }) =
+        step.wait
+    else {
+        return None;
+    };
+    Some(((step.name.clone(), step.id().signal), delay))
+}
+
 pub(crate) fn command_effect(command: &StepCommand, reply: &Reply) -> Option<Effect> {
     match (command, reply) {
         (StepCommand::Open(open), Reply::Steps(_) | Reply::Done) => Some(Effect::StepsOpened {
             job: open.job.into(),
             fence: open.lease.fence(),
             children: open.children.iter().map(|child| child.id.into()).collect(),
+            delays: open.steps.iter().filter_map(delay).collect(),
         }),
         (StepCommand::Signal(signal), Reply::Signalled { number, existed }) => {
             Some(Effect::Signalled(Box::new(Signalled {
                 job: signal.job.into(),
                 id: signal.id.clone(),
                 key: (signal.name.clone(), *number),
+                payload: digest(&signal.payload.data),
                 existed: *existed,
             })))
         }

@@ -111,6 +111,7 @@ mod tests {
             job: HANDLER,
             fence,
             children: vec![],
+            delays: vec![],
         }]
     }
 

@@ -1,6 +1,6 @@
-//! I55: a timer completes, and a wait times out, when its time has come and never earlier, unless an operator runs a
-//! timer's job now. A pending wait for an event completes in the log entry that publishes the event, and with no other
-//! event. Checked against the log.
+//! I55: a timer completes, and a wait times out, after the requested time and never earlier, unless an operator runs a
+//! timer's job now. A pending wait for an event completes in the log entry that publishes the event, with that event's
+//! id and payload. Checked against the log.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -14,8 +14,8 @@ struct Pending<'f> {
     /// The log time from which the step is due, or `None` if it has no time. An inherited timer may already have been
     /// overdue when its job was accepted.
     due: Option<u64>,
-    /// The id of the event that the step must receive in the current entry.
-    event: Option<&'f Name>,
+    /// The id and payload digest of the event that the step must receive in the current entry.
+    event: Option<(&'f Name, u64)>,
     line: Line,
 }
 
@@ -44,8 +44,10 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         // The jobs that an operator runs now, and the steps that must receive an event.
         let mut ran_now: Vec<Id> = Vec::new();
         let mut woken: Vec<(Id, &StepKey)> = Vec::new();
+        let mut requested: &[(StepKey, u64)] = &[];
         for effect in &entry.effects {
             match effect {
+                Effect::StepsOpened { delays, .. } => requested = delays,
                 Effect::Accepted(job) => {
                     tenant_of.insert(job.job, &job.tenant);
                     for step in job.extras.steps.iter().filter(|step| step.is_pending()) {
@@ -60,7 +62,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                         let is_own = tenant_of.get(job).is_some_and(|tenant| **tenant == event.tenant);
                         for (key, pending) in steps {
                             if is_own && pending.step.source == source {
-                                pending.event = Some(&event.id);
+                                pending.event = Some((&event.id, event.payload));
                                 woken.push((*job, *key));
                             }
                         }
@@ -68,6 +70,11 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 }
                 Effect::StepChanged { job, step } if step.is_pending() => {
                     findings.count_checked(1);
+                    if !has_requested_time(step, requested, entry.now) {
+                        findings.add_violation([entry.line], || {
+                            format!("at index {index} job {job} opens {step:?}, but requested {requested:?}")
+                        });
+                    }
                     let pending = Pending::new(step, entry.now, entry.line);
                     waits.entry(*job).or_default().insert(&step.key, pending);
                 }
@@ -83,7 +90,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     {
                         "long after its time"
                     } else if matches!(step.source, StepType::Event(_))
-                        && pending.is_some_and(|own| own.event != step.message.as_ref())
+                        && pending.is_some_and(|own| own.event != step.message.as_ref().map(|id| (id, step.result)))
                     {
                         "with the wrong event"
                     } else {
@@ -112,6 +119,11 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     for (job, steps) in &waits {
         report_overdue(*job, steps, |due| clock.is_overdue_at_end(due), findings);
     }
+}
+
+fn has_requested_time(step: &StepRecord, requested: &[(StepKey, u64)], now: u64) -> bool {
+    let delay = requested.iter().find(|(key, _)| *key == step.key);
+    delay.is_none_or(|(_, delay)| step.until == if *delay == 0 { 0 } else { now + delay })
 }
 
 fn is_early(step: &StepRecord, now: u64, ran_now: bool) -> bool {
@@ -162,6 +174,23 @@ mod tests {
         })
     }
 
+    fn altered() -> StepRecord {
+        StepRecord {
+            message: Some("second".into()),
+            result: 7,
+            ..completed(payment(), 2)
+        }
+    }
+
+    fn requests_nap(delay: u64) -> Effect {
+        Effect::StepsOpened {
+            job: HANDLER,
+            fence: 20 << 24,
+            children: vec![],
+            delays: vec![(nap().key, delay)],
+        }
+    }
+
     fn times_out() -> Effect {
         changed(StepRecord {
             state: StepState::TimedOut,
@@ -188,12 +217,24 @@ mod tests {
                 &|history| opens(history, payment(), 99, vec![RAN_NOW, times_out()]),
                 &|history| opens(history, payment(), 50, vec![published("second", &[])]),
                 &|history| opens(history, payment(), 50, vec![receives("first")]),
+                &|history| {
+                    opens(
+                        history,
+                        payment(),
+                        50,
+                        vec![published("second", &[]), changed(altered())],
+                    )
+                },
+                &|history| run_handler(history, vec![requests_nap(200), changed(nap())]),
             ],
         );
     }
 
     #[test]
     fn accepts_valid_histories() {
+        accept(super::check, &|history| {
+            run_handler(history, vec![requests_nap(100), changed(nap())])
+        });
         for (step, wait, then) in [
             (nap(), 100, vec![changed(completed(nap(), 2))]),
             (nap(), 50, vec![RAN_NOW, changed(completed(nap(), 2))]),

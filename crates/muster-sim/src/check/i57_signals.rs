@@ -47,7 +47,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 }
                 Effect::StepChanged { job, step } if step.source == StepType::Signal && step.message.is_some() => {
                     let is_sent = unstored.pop().is_some_and(|signal| {
-                        signal.job == *job && signal.key == step.key && step.message.as_ref() == Some(&signal.id)
+                        (signal.job, &signal.key, Some(&signal.id), signal.payload)
+                            == (*job, &step.key, step.message.as_ref(), step.result)
                     });
                     if !is_sent {
                         findings.add_violation([entry.line], || {
@@ -82,6 +83,7 @@ mod tests {
             job: HANDLER,
             id: id.into(),
             key: ("approval".into(), number),
+            payload: 0,
             existed: true,
         }))
     }
@@ -103,6 +105,13 @@ mod tests {
                 &|history| after(history, signal(HANDLER, "second", 2)[..1].to_vec()),
                 &|history| after(history, signal(HANDLER, "second", 2)[1..].to_vec()),
                 &|history| after(history, vec![retry("second", 1)]),
+                &|history| {
+                    let mut effects = signal(HANDLER, "second", 2);
+                    if let Effect::Signalled(signal) = &mut effects[0] {
+                        signal.payload = 7;
+                    }
+                    after(history, effects);
+                },
                 &|history| history.extend(other(OperationKind::Signal, "lost")),
             ],
         );

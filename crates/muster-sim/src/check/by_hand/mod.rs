@@ -538,6 +538,7 @@ pub fn published(id: &str, jobs: &[(&str, Id)]) -> Effect {
         tenant: "t".into(),
         id: id.into(),
         topic: ("paid".into(), "".into()),
+        payload: 0,
         metadata: vec![],
         jobs: Some(jobs.iter().map(|&(rule, job)| (rule.into(), job)).collect()),
     }))

@@ -58,6 +58,7 @@ pub fn signal(job: Id, id: &str, number: u32) -> Vec<Effect> {
         job,
         id: id.into(),
         key,
+        payload: 0,
         existed: false,
     };
     vec![Effect::Signalled(Box::new(signal)), Effect::StepChanged { job, step }]
