@@ -5,12 +5,22 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
-use muster_client::{Client, Error};
+use muster_client::{Client, ClientBuilder, Error, Keyring};
 use muster_sim::history::{Answer, CallLog, Id, OperationKind, Recorder};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
 use tonic::{Code, Status};
+
+/// The keyring of the clients and workers that encrypt. The other workers treat ciphertext as a payload without an
+/// argument.
+const KEYRING: &str = r#"{
+    "current": "1",
+    "keys": {"1": "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="},
+    "digest": "QEFCQ0RFRkdISUpLTE1OT1BRUlNUVVZXWFlaW1xdXl8="
+}"#;
+const DEADLINE: Duration = Duration::from_secs(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state shared by the clients, workers and fault injector of a run.
 pub(crate) struct World {
@@ -40,19 +50,30 @@ impl World {
     /// Returns a client that connects first to the node selected by `number`. Its deadline is short, so that some calls
     /// have an unknown outcome.
     pub(crate) fn client(&self, number: usize) -> Client {
-        self.client_within(number, Duration::from_secs(5), Duration::from_secs(2))
+        self.client_within(number, DEADLINE, ATTEMPT_TIMEOUT)
+    }
+
+    /// Like [`Self::client`], but for a tenant whose payloads, signals, steps and results the client encrypts.
+    pub(crate) fn encrypting_client(&self, number: usize, tenant: &str) -> Client {
+        let keyring = Keyring::parse(KEYRING).expect("a valid keyring");
+        let client = self.client_builder(number, DEADLINE, ATTEMPT_TIMEOUT).tenant(tenant);
+        client.keyring(keyring).connect_lazy().expect("good addresses")
     }
 
     /// Returns a client that gives up after `deadline`, and tries another node after `attempt`.
     pub(crate) fn client_within(&self, number: usize, deadline: Duration, attempt: Duration) -> Client {
+        let client = self.client_builder(number, deadline, attempt);
+        client.connect_lazy().expect("good addresses")
+    }
+
+    fn client_builder(&self, number: usize, deadline: Duration, attempt: Duration) -> ClientBuilder {
         let mut addresses = self.addresses.all();
         let count = addresses.len().max(1);
         addresses.rotate_left(number % count);
-        let client = Client::builder()
+        Client::builder()
             .addresses(addresses)
             .deadline(deadline)
-            .attempt_timeout(attempt);
-        client.connect_lazy().expect("good addresses")
+            .attempt_timeout(attempt)
     }
 
     /// Returns whether clients must stop making new calls.

@@ -50,7 +50,11 @@ pub(super) async fn run(world: Arc<World>, number: u32, rate: u32) {
 
 impl Producer {
     pub(super) fn new(world: Arc<World>, number: u32) -> Self {
-        let client = world.client(number as usize);
+        let client = if number % 4 == 1 && number < super::PRODUCERS {
+            world.encrypting_client(number as usize, TENANTS[0].name)
+        } else {
+            world.client(number as usize)
+        };
         Self::with_client(world, number, client)
     }
 

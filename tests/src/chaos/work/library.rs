@@ -70,8 +70,7 @@ impl LibraryWorker {
 
 fn build(world: &Arc<World>, number: usize, name: String) -> Worker {
     let log = world.recorder.worker(name.as_str());
-    let client = world.client(number);
-    let mut builder = Worker::builder(&client.with_tenant("heavy").expect("a good name"))
+    let mut builder = Worker::builder(&world.encrypting_client(number, "heavy"))
         .name(name)
         .tenant("*")
         .concurrency(CONCURRENCY)
