@@ -223,7 +223,7 @@ mod tests {
                         payment(),
                         50,
                         vec![published("second", &[]), changed(altered())],
-                    )
+                    );
                 },
                 &|history| run_handler(history, vec![requests_nap(200), changed(nap())]),
             ],
@@ -233,7 +233,7 @@ mod tests {
     #[test]
     fn accepts_valid_histories() {
         accept(super::check, &|history| {
-            run_handler(history, vec![requests_nap(100), changed(nap())])
+            run_handler(history, vec![requests_nap(100), changed(nap())]);
         });
         for (step, wait, then) in [
             (nap(), 100, vec![changed(completed(nap(), 2))]),
