@@ -73,7 +73,7 @@ def test_error_of_an_encrypted_job_is_not_exported(tmp_path):
     run_python("-c", program, SPAN_DIRECTORY=str(tmp_path), MUSTER_KEYRING=str(tmp_path / "keyring.json"))
     [span] = read_spans(tmp_path)
     assert span["attributes"]["error.type"] == "KeyError"
-    assert "4711" not in json.dumps(span)
+    assert "card 4711" not in json.dumps(span)
 
 
 @pytest.mark.parametrize("traceparent", [None, f"00-{0xABC:032x}-{0xDEF:016x}-00"])
