@@ -57,9 +57,13 @@ def run_once(app, handler, *timeline, error=None, opened=None, **lease):
         if isinstance(request, workers_pb2.KeepStepRequest) and not request.HasField("error"):
             return workers_pb2.KeepStepResponse()
         if opened:
-            return workers_pb2.OpenStepsResponse(steps=map(opened, request.steps))
+            return workers_pb2.OpenStepsResponse(steps=[opened(step) for step in request.steps])
         raise error
 
+    return run_with(app, handler, respond, *timeline, **lease)
+
+
+def run_with(app, handler, respond, *timeline, **lease):
     define(app, handler)
     app._connection.intercept = respond
     execution = Execution(app, workers_pb2.LeasedJob(id="job", kind="parent", timeline=timeline, **lease))
@@ -71,6 +75,10 @@ def record(name, type="timer", state="pending", **fields):
     return jobs_pb2.StepRecord(
         name=name, type=f"STEP_TYPE_{type.upper()}", state=f"STEP_STATE_{state.upper()}", **fields
     )
+
+
+def pending(step):
+    return record(step.name, step.WhichOneof("wait"), signal_number=step.signal.number, opened_at={"seconds": 1})
 
 
 def awaited(report):
@@ -507,6 +515,39 @@ def test_replayed_compensation_still_counts(app, pack, in_task):
     undo = {"name": "undo", "result": b"0", "position": 3}
     failed = run_once(app, handler, child("a", "failed", 2), steps=[undo]).failed
     assert (failed.not_retryable, failed.failed_steps) == (True, [])
+
+
+@pytest.mark.parametrize("through_gather", [False, True])
+def test_failure_that_is_read_again_stays_compensated(app, pack, through_gather):
+    def handler(job):
+        a, b = job.start("a", pack.prepare(1)), job.start("b", pack.prepare(1))
+        with contextlib.suppress(muster.ChildFailed):
+            a.result()
+        job.step("undo", int)
+        job.gather([b, a] if through_gather else [a])
+
+    failed = run_once(app, handler, child("a", "failed", 2), child("b", "failed", 3)).failed
+    assert (failed.not_retryable, failed.failed_steps) == (True, [])
+
+
+def test_replayed_compensation_in_a_task_that_the_handler_awaits_counts(app, pack):
+    async def handler(job):
+        failed = asyncio.Event()
+
+        async def undo():
+            await failed.wait()
+            await job.astep("undo", int)
+
+        watcher = asyncio.create_task(undo())
+        try:
+            await job.acall("a", pack.prepare(1))
+        except muster.ChildFailed:
+            failed.set()
+            await watcher
+            raise
+
+    undo = {"name": "undo", "result": b"0", "position": 3}
+    assert run_once(app, handler, child("a", "failed", 2), steps=[undo]).failed.failed_steps == []
 
 
 @pytest.mark.parametrize(("position", "failed_steps"), [(2, ["a"]), (4, [])])

@@ -123,6 +123,25 @@ describe("durable functions", { concurrency: 4 }, () => {
     assert.deepEqual(await (await again.redrive({ fromStep: "a" })).result(WAIT), ["fine", "fine"]);
   });
 
+  test("a failure that is read again stays compensated", async (t) => {
+    const [saga, part] = [defineJob("reread"), defineJob("reread.part")];
+    const book = t.mock.fn(() => Promise.reject(new Permanent("broken")));
+    void run(
+      t,
+      worker()
+        .handle(part, book)
+        .handle(saga, async (_, job) => {
+          const booking = job.start("book", part);
+          await job.gather([booking]).catch(() => job.step("undo", () => {}));
+          await booking;
+        }),
+    );
+    const job = await muster.enqueue(saga);
+    assert.equal((await job.wait(WAIT)).state, "dead");
+    assert.equal((await (await job.redrive()).wait(WAIT)).state, "dead");
+    assert.equal(book.mock.callCount(), 1);
+  });
+
   test("awaiting an earlier child after a failure is not a compensation", async (t) => {
     const [parent, part] = [defineJob("patient"), defineJob("patient.part")];
     let broken = true;

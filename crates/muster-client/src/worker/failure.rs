@@ -51,7 +51,7 @@ struct FailedSteps {
     first: StepFailed,
     /// The steps that a redrive runs again if the handler returns this error.
     names: Vec<String>,
-    /// The number of step calls that the handler had made when it received the error.
+    /// The number of step calls that the handler had made when it first received one of these failures.
     calls: u64,
 }
 
@@ -129,7 +129,7 @@ impl JobError {
         }
     }
 
-    /// Creates the error for a stored failure that the handler reads after it has made `calls` step calls.
+    /// Creates the error for a stored failure that the handler first read after it had made `calls` step calls.
     pub(super) fn step_failed(first: StepFailed, calls: u64) -> Self {
         let cause = format!("{}: {}", first.class, first.message);
         let (class, message) = match first.child {
@@ -153,6 +153,7 @@ impl JobError {
             (&mut self.disposition, other.disposition)
         {
             own.names.extend(other.names);
+            own.calls = own.calls.min(other.calls);
         }
         self
     }

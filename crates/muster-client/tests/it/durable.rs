@@ -316,6 +316,20 @@ async fn compensated_failure_is_not_marked_for_redrive() {
 }
 
 #[tokio::test]
+async fn failure_that_is_read_again_stays_compensated() {
+    async fn saga(context: Context) -> Result<String, JobError> {
+        let (a, b) = (context.start("a", Pack(1)).await?, context.start("b", Pack(1)).await?);
+        a.result().await.unwrap_err();
+        context.step("refund", async || Ok::<_, JobError>(())).await?;
+        context.gather(&[b, a]).await?;
+        Ok("booked".to_owned())
+    }
+    let mut flow = Flow::start(saga).await;
+    let outcome = flow.run(vec![dead_child("a", 3), dead_child("b", 4)]).await;
+    assert_eq!(describe(outcome), "dead ChildFailed []");
+}
+
+#[tokio::test]
 async fn earlier_steps_of_a_joined_branch_are_no_compensation() {
     async fn both(context: Context) -> Result<String, JobError> {
         let sibling = async {

@@ -37,14 +37,14 @@ class Failure:
     def __init__(self, context: Context, exception: StepFailed, records: list[pb.StepRecord]) -> None:
         self._context = context
         self._exception = exception
+        self._records = records
         #: All failed steps of the call that raised the exception.
-        self.records = records
+        self.names = [record.name for record in records]
         self._branch = self._identify_branch()
-        # True while the event loop runs the tasks that were already runnable when the exception was raised.
-        self._is_propagating = False
-        if task := current_task():
-            self._is_propagating = True
-            task.get_loop().call_soon(setattr, self, "_is_propagating", False)
+        # Set while the event loop runs the tasks that were already runnable when the exception was raised.
+        self._task = task = current_task()
+        if task:
+            task.get_loop().call_soon(setattr, self, "_task", None)
 
     def _identify_branch(self) -> object:
         """Returns `None` in a thread other than the handler's, because a pool reuses threads for unrelated calls."""
@@ -58,7 +58,9 @@ class Failure:
         """
         branch = self._identify_branch()
         has_received = (branch and branch == self._branch) or self._exception in step_failures(sys.exc_info()[1])
-        if not has_received and self._is_propagating and branch is not self._context._task:
+        # The exception has ended its task, and has not reached the task that awaits it yet.
+        is_propagating = (task := self._task) is not None and task.done()
+        if not has_received and is_propagating and branch is not self._context._task:
             return False
         # A function that has failed in this run has no position, and is later than every replayed step.
-        return position is None or all(0 < failed.position < position for failed in self.records)
+        return position is None or all(0 < failed.position < position for failed in self._records)

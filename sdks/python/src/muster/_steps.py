@@ -72,6 +72,8 @@ class Steps:
         self._traced = {key for key, record in self.records.items() if record.position and not record.awaited}
         # Failures that the handler has not compensated.
         self._uncompensated: dict[StepFailed, Failure] = {}
+        # The steps whose failures it has compensated. Reading such a step again raises a new exception object.
+        self._compensated: set[str] = set()
 
     @contextlib.contextmanager
     def using(self, key: StepKey, type: pb.StepType) -> Iterator[bool]:
@@ -102,6 +104,7 @@ class Steps:
         position = None if is_new else self._recorded_position(key)
         for exception, failure in list(self._uncompensated.items()):
             if failure.is_compensated_by(position):
+                self._compensated.update(failure.names)
                 self._uncompensated.pop(exception, None)
 
     def _recorded_position(self, key: StepKey) -> int:
@@ -112,7 +115,8 @@ class Steps:
     def failed_steps(self, exceptions: Sequence[StepFailed]) -> list[str]:
         """Returns the steps that a redrive runs again if these exceptions end the job."""
         failures = filter(None, map(self._uncompensated.get, exceptions))
-        return list(dict.fromkeys(record.name for failure in failures for record in failure.records))
+        remaining = (failure for failure in failures if self._compensated.isdisjoint(failure.names))
+        return list(dict.fromkeys(name for failure in remaining for name in failure.names))
 
     @contextlib.contextmanager
     def running_function(self, name: str) -> Iterator[None]:

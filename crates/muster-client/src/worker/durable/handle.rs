@@ -212,13 +212,14 @@ impl Context {
         let state = JobState::from_proto(record.child_state);
         let child = record.child_id.parse().ok().filter(|_| state != JobState::Succeeded);
         let error = record.error.unwrap_or_default();
+        let calls = self.steps().waits().calls_at_first_read(&record.name);
         let failure = StepFailed {
             name: record.name,
             class: error.class,
             message: error.message,
             child: child.map(|id| ChildFailed { id, state }),
         };
-        JobError::step_failed(failure, self.steps().waits().calls())
+        JobError::step_failed(failure, calls)
     }
 }
 

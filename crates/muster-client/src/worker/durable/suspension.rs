@@ -40,6 +40,8 @@ struct State {
     /// A counter that increases whenever a step call finishes or a waiter registers or leaves.
     version: u64,
     waiters: BTreeMap<u64, Waiter>,
+    /// The value of `calls` when the handler first read each failed step.
+    read_failures: BTreeMap<String, u64>,
     /// The outcome to report instead of a suspension, because the cluster cannot open a wait at the moment.
     postponement: Option<Box<JobError>>,
     /// The error that ends the attempt at once, because two branches receive the same signal name.
@@ -261,6 +263,13 @@ impl Waits {
     /// Returns the number of step calls that the handler has made.
     pub(in crate::worker) fn calls(&self) -> u64 {
         self.state.lock().calls
+    }
+
+    /// Returns the number of step calls that the handler had made when it first read this step's failure.
+    pub(super) fn calls_at_first_read(&self, name: &str) -> u64 {
+        let mut state = self.state.lock();
+        let calls = state.calls;
+        *state.read_failures.entry(name.to_owned()).or_insert(calls)
     }
 
     /// Starts a step call, unless the attempt has been suspended.
