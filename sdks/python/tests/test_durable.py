@@ -604,6 +604,69 @@ def test_sibling_tasks_cannot_receive_the_same_signal(app, arrived, through_wait
     assert failed.not_retryable and "signal 'go' is received by two" in failed.error.message
 
 
+def test_tasks_open_their_waits_in_call_order(app, pack):
+    requests = []
+
+    def respond(request, tenant):
+        names = [step.name for step in request.steps]
+        # The first request is the slowest.
+        yield 0.02 if "a" in names else 0.001
+        requests.append(names)
+        return workers_pb2.OpenStepsResponse(steps=map(pending, request.steps))
+
+    async def handler(job):
+        await asyncio.gather(*(job.acall(name, pack.prepare(1)) for name in "abc"))
+
+    assert awaited(run_with(app, handler, respond)) == (["a", "b", "c"], 1)
+    assert requests == [["a"], ["b", "c"]]
+
+
+def test_rejected_wait_does_not_fail_the_waits_in_its_request(app):
+    errors = []
+
+    def opened(step):
+        if step.name == "bad":
+            raise muster.NotDone("too late", "INVALID_ARGUMENT", "OUT_OF_RANGE", "timer")
+        return pending(step)
+
+    async def handler(job):
+        async def one(name):
+            try:
+                await job.asleep_for(name, 1)
+            except Exception as error:
+                errors.append(str(error))
+
+        await asyncio.gather(*map(one, ["a", "b", "bad", "c"]))
+
+    assert awaited(run_once(app, handler, opened=opened)) == (["a", "b", "c"], 1)
+    assert len(errors) == 1 and "step 'bad' cannot be opened" in errors[0]
+
+
+def test_queued_waits_share_a_temporary_error(app, pack):
+    requests = []
+
+    def respond(request, tenant):
+        yield 0.001
+        requests.append(request)
+        raise muster.NotDone("full", "RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED", retry_after=3)
+
+    async def handler(job):
+        await asyncio.gather(*(job.acall(name, pack.prepare(1)) for name in "abc"))
+
+    assert (run_with(app, handler, respond).snoozed.delay.seconds, len(requests)) == (3, 1)
+
+
+def test_waits_are_opened_if_the_task_that_sends_their_request_is_cancelled(app):
+    async def handler(job):
+        first, second, third = (asyncio.create_task(job.atimer(name, 1)) for name in "abc")
+        await first
+        await asyncio.sleep(0)
+        second.cancel()
+        await (await third).aresult()
+
+    assert awaited(run_once(app, handler, opened=pending)) == (["c"], 1)
+
+
 def test_running_threads_cannot_receive_the_same_signal(app):
     listening, finished = threading.Event(), threading.Event()
 

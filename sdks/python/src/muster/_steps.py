@@ -13,6 +13,7 @@ from . import _values as check
 from ._compensation import Failure
 from ._errors import NEEDS_DURABLE_FUNCTIONS, ClusterError, InvalidArgument, NotDone, lacks_feature
 from ._info import error_info, job_state, step_type
+from ._opener import Opener, is_temporary
 from ._ops import Op
 from ._outcomes import (
     ChildFailed,
@@ -38,7 +39,6 @@ if TYPE_CHECKING:
 _REJECTED_RESULT_BYTES = (64 << 10) + 1
 # Retrying these would hold a slot that the jobs which fill the quota may need.
 _FULL = ("QUOTA_EXCEEDED", "MEMORY_FULL")
-_TEMPORARY_CODES = ("RESOURCE_EXHAUSTED", "UNAVAILABLE", "DEADLINE_EXCEEDED")
 
 #: The attempt and name of each step whose function is running in this thread or task, outermost first.
 _FUNCTIONS: contextvars.ContextVar[tuple[tuple[Steps, str], ...]] = contextvars.ContextVar("muster_steps", default=())
@@ -51,6 +51,7 @@ class Steps:
         self._context = context
         job = context._job
         self.suspension = Suspension(context)
+        self._opener = Opener()
         #: The stored results of function steps.
         self.results = {step.name: step.result for step in job.steps}
         #: Waits, signals and failed functions.
@@ -224,15 +225,19 @@ class Steps:
     def _open(self, step: workers_pb2.NewStep) -> Op[None]:
         context = self._context
         connection = context._connection
-        request = workers_pb2.OpenStepsRequest(
-            job_id=context.id, fence=context.fence, steps=[step], after_position=self._position
-        )
-        deadline = time.monotonic() + connection.config.timeout
-        with _tracing.send((request.steps[0].child.job,) if step.HasField("child") else ()):
+
+        def send(steps: list[workers_pb2.NewStep]) -> Op[None]:
+            request = workers_pb2.OpenStepsRequest(
+                job_id=context.id, fence=context.fence, steps=steps, after_position=self._position
+            )
+            deadline = time.monotonic() + connection.config.timeout
             response, _ = yield from connection.call_until(
                 deadline, request, workers_pb2.OpenStepsResponse, context.tenant, final=_FULL
             )
-        self._merge(response.steps)
+            self._merge(response.steps)
+
+        with _tracing.send((step.child.job,) if step.HasField("child") else ()):
+            yield from self._opener.open(step, send)
 
     def _snooze_or_raise(self, name: str, error: ClusterError) -> workers_pb2.Snoozed:
         if lacks_feature(error):
@@ -240,12 +245,11 @@ class Steps:
         if error.reason == "STEP_MISMATCH":
             raise StepMismatch(error.message) from None
         problem = f"step {name!r} cannot be opened: {error}"
-        never_fits = error.reason == "QUOTA_EXCEEDED" and error.retry_after is None
-        if error.code == "INVALID_ARGUMENT" or error.reason == "DEADLOCK" or never_fits:
-            raise StepNotKept(problem) from None
-        if error.code in _TEMPORARY_CODES or error.reason == "TENANT_SUSPENDED":
+        if is_temporary(error):
             cause = job_error(error.reason, self._context._codec.encrypt_text(problem))
             return workers_pb2.Snoozed(delay=check.optional_duration("retry_after", error.retry_after), error=cause)
+        if error.code == "INVALID_ARGUMENT" or error.reason in ("DEADLOCK", "QUOTA_EXCEEDED"):
+            raise StepNotKept(problem) from None
         raise error
 
     def _merge(self, records: Sequence[pb.StepRecord]) -> None:
