@@ -604,6 +604,47 @@ def test_sibling_tasks_cannot_receive_the_same_signal(app, arrived, through_wait
     assert failed.not_retryable and "signal 'go' is received by two" in failed.error.message
 
 
+@pytest.mark.parametrize("signal", [{}, {"state": "succeeded", "position": 3}], ids=["pending", "arrived_later"])
+def test_signal_cannot_be_received_after_a_cancelled_receive(app, pack, signal):
+    async def handler(job):
+        first = asyncio.create_task(job.areceive("go"))
+        with contextlib.suppress(muster.ChildFailed):
+            await asyncio.gather(first, job.acall("a", pack.prepare(1)))
+        first.cancel()
+        await asyncio.wait([first])
+        await job.areceive("go")
+
+    go = record("go", "signal", signal_number=1, opened_at={"seconds": 1}, **signal)
+    failed = run_once(app, handler, go, child("a", "failed", 2), opened=pending).failed
+    assert failed.not_retryable and "an earlier wait for the signal 'go' was cancelled" in failed.error.message
+
+
+def test_cancelled_wait_that_loses_a_race_is_continued(app):
+    async def handler(job):
+        first = await job.alisten("go")
+        waiting = asyncio.create_task(first.aresult())
+        await asyncio.sleep(0)
+        waiting.cancel()
+        await asyncio.wait([waiting])
+        await job.arace([first, await job.atimer("limit", 1)])
+        await job.areceive("go")
+
+    go = record("go", "signal", signal_number=1, opened_at={"seconds": 1})
+    assert awaited(run_once(app, handler, go, record("limit", state="succeeded", position=2))) == (["go"], 1)
+
+
+def test_signal_can_be_received_after_a_cancelled_wait_has_been_read(app):
+    async def handler(job):
+        first = await job.alisten("go")
+        waiting = asyncio.create_task(first.aresult())
+        await asyncio.sleep(0)
+        waiting.cancel()
+        await asyncio.wait([waiting])
+        return [(await first.aresult()).json(), (await job.areceive("go")).json()]
+
+    assert run(app, handler, signals={"go": [1, 2]}).result == [1, 2]
+
+
 def test_tasks_open_their_waits_in_call_order(app, pack):
     requests = []
 

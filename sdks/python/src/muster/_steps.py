@@ -30,7 +30,7 @@ from ._outcomes import (
 from ._proto import jobs_pb2 as pb
 from ._proto import workers_pb2
 from ._receivers import Receiver
-from ._suspension import StepKey, Suspension
+from ._suspension import StepKey, Suspension, current_task
 
 if TYPE_CHECKING:
     from ._context import Context
@@ -64,6 +64,8 @@ class Steps:
         self._last_receivers: dict[str, Receiver] = {}
         #: Signals that the next wait for their name takes again, because their wait lost a race or was not opened.
         self.unread_signals: set[StepKey] = set()
+        # The signal waits that a task was awaiting when it was cancelled.
+        self._cancelled_signals: set[StepKey] = set()
         #: The steps whose functions have called `on_success`.
         self.with_follow_ups: list[str] = []
         self._read: set[StepKey] = set()
@@ -210,6 +212,11 @@ class Steps:
             self.suspension.raise_if_decided()
             receiver.follow(self._last_receivers.get(name), name)
             self._last_receivers[name] = receiver
+            if any(key[0] == name and key not in self._read for key in self._cancelled_signals.copy()):
+                raise StepNotKept(
+                    f"an earlier wait for the signal {name!r} was cancelled and could take the next signal; "
+                    "keep the handle of job.listen, and use job.race instead of cancelling its task"
+                )
             if key := min((key for key in self.unread_signals.copy() if key[0] == name), default=None):
                 self.unread_signals.discard(key)
                 return key[1]
@@ -271,16 +278,31 @@ class Steps:
             return [key for key in keys if self.records[key].state == pb.STEP_STATE_PENDING]
 
         self.suspension.note_call()
-        if len(pending()) > len(keys) - count:
-            self._check_can_wait(pending()[0][0])
-            self.is_replaying = False
-            yield from self.suspension.wait(pending, len(keys) - count)
+        signals = [key for key in keys if key[1]]
+        try:
+            if len(pending()) > len(keys) - count:
+                self._check_can_wait(pending()[0][0])
+                self.is_replaying = False
+                yield from self.suspension.wait(pending, len(keys) - count)
+            if signals and self._may_be_cancelled_before(signals):
+                yield from self.suspension.give_way()
+        except GeneratorExit:
+            self._cancelled_signals.update(signals)
+            raise
+
+    def _may_be_cancelled_before(self, signals: Sequence[StepKey]) -> bool:
+        """Returns whether another task could still cancel the caller because of an outcome that precedes a signal."""
+        if current_task() in (None, self._context._task):
+            return False
+        last = max(self.records[key].position for key in signals)
+        return any(0 < record.position < last and key not in self._read for key, record in self.records.copy().items())
 
     def decide_race(self, keys: Sequence[StepKey]) -> StepKey:
         """Returns the step that completed first in the log, on which every replay agrees."""
         with self.suspension.lock:
             first = min((self.records[key].position, key) for key in keys if self.records[key].position)[1]
             self.unread_signals.update(key for key in keys if key[1] and key != first and key not in self._read)
+            self._cancelled_signals.difference_update(keys)
         return first
 
     def read(self, keys: Sequence[StepKey]) -> None:

@@ -196,6 +196,11 @@ class Suspension:
             with self.lock:
                 self._waiters.remove(waiter)
 
+    def give_way(self) -> Op[None]:
+        """Lets the other tasks receive their outcomes before the caller continues."""
+        with self.in_flight():
+            yield Branch(lambda: None, self._let_tasks_run)
+
     def _check_no_task_is_blocked(self) -> None:
         """A task that can continue postpones the suspension, but cannot run while this wait blocks its event loop."""
         with self.lock:
