@@ -374,6 +374,35 @@ async fn branches_receive_outcomes_in_log_order() {
 }
 
 #[tokio::test]
+async fn next_receive_continues_a_dropped_wait() {
+    async fn decide(context: Context) -> Result<String, JobError> {
+        tokio::try_join!(context.receive("go", None), context.call("a", Pack(1))).unwrap_err();
+        Ok(context.receive("go", None).await?.unwrap().id)
+    }
+    let mut flow = Flow::start(decide).await;
+    assert_eq!(describe(flow.run(vec![go(1, 1, 4), dead_child("a", 3)]).await), "go-1");
+}
+
+#[tokio::test]
+async fn continued_wait_receives_its_signal_in_log_order() {
+    async fn collect(context: Context) -> Result<String, JobError> {
+        let mut received = Vec::new();
+        for child in ["a", "b"] {
+            let receive = async {
+                let signal = context.receive("go", None).await?;
+                received.push(format!("{child}={}", signal.unwrap().id));
+                Ok(())
+            };
+            tokio::try_join!(receive, context.call(child, Pack(1))).unwrap_err();
+        }
+        Ok(received.join(" "))
+    }
+    let mut flow = Flow::start(collect).await;
+    let timeline = vec![dead_child("a", 3), go(1, 1, 5), dead_child("b", 6)];
+    assert_eq!(describe(flow.run(timeline).await), "b=go-1");
+}
+
+#[tokio::test]
 async fn signal_name_in_two_concurrent_branches_fails_the_job() {
     async fn both(context: Context) -> Result<String, JobError> {
         let branch = async |name: &str| {

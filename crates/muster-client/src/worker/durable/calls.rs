@@ -8,7 +8,7 @@ use muster_proto::v1;
 use muster_proto::v1::new_step::Wait;
 
 use super::handle::{Decode, StepHandle, child_result, message};
-use super::suspension::Waits;
+use super::suspension::SignalReservation;
 use super::timeline::step_id;
 use crate::duration::{duration_to_proto, optional};
 use crate::error::Result;
@@ -76,21 +76,6 @@ fn child_output<J: Job>(record: v1::StepRecord) -> Result<J::Output, JobError> {
 /// Converts the timeout of a wait. The cluster's shortest timeout is 1 millisecond.
 fn timeout_to_proto(timeout: Option<Duration>) -> Result<Option<prost_types::Duration>> {
     optional("timeout", timeout.map(|timeout| timeout.max(Duration::from_millis(1))))
-}
-
-/// A guard that passes a signal's number on to the next wait, unless this wait has been opened.
-struct SignalReservation<'a> {
-    waits: &'a Waits,
-    id: &'a v1::StepId,
-    is_open: bool,
-}
-
-impl Drop for SignalReservation<'_> {
-    fn drop(&mut self) {
-        if !self.is_open {
-            self.waits.timeline(|timeline| timeline.release_signal(self.id));
-        }
-    }
 }
 
 /// # Durable functions
@@ -185,12 +170,8 @@ impl Context {
     ) -> Result<StepHandle<Option<ReceivedEvent>>, JobError> {
         let waits = self.steps().waits();
         let _receiving = waits.begin_listening(name).await?;
-        let (id, is_continued) = waits.timeline(|timeline| timeline.next_signal(name));
-        let mut reservation = SignalReservation {
-            waits,
-            id: &id,
-            is_open: false,
-        };
+        let id = waits.timeline(|timeline| timeline.next_signal(name));
+        let reservation = SignalReservation(waits, std::slice::from_ref(&id));
         let wait = || {
             Ok(Wait::Signal(v1::SignalStep {
                 number: id.signal_number,
@@ -199,9 +180,8 @@ impl Context {
         };
         self.open_wait(&id, v1::StepType::Signal, wait).await?;
         let opened = waits.timeline(|timeline| timeline.satisfied_at(std::slice::from_ref(&id), 0));
-        // The log does not show when a wait that lost a race was continued.
-        waits.take_turn(if is_continued { u32::MAX } else { opened }).await;
-        reservation.is_open = true;
+        waits.take_turn(opened).await;
+        reservation.keep();
         Ok(StepHandle::new(self, id.clone(), message))
     }
 

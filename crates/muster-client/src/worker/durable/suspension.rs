@@ -135,6 +135,23 @@ impl Drop for Receiving<'_> {
     }
 }
 
+/// Passes the signals among these steps on to the next waits for their names, unless the call that needs them finishes.
+pub(super) struct SignalReservation<'a>(pub(super) &'a Waits, pub(super) &'a [v1::StepId]);
+
+impl SignalReservation<'_> {
+    pub(super) fn keep(mut self) {
+        self.1 = &[];
+    }
+}
+
+impl Drop for SignalReservation<'_> {
+    fn drop(&mut self) {
+        for id in self.1 {
+            self.0.timeline(|timeline| timeline.release_signal(id));
+        }
+    }
+}
+
 /// A guard that releases the waiters in tasks that outlive the handler.
 struct Driving<'a>(&'a Waits);
 
@@ -334,9 +351,11 @@ impl Waits {
         let signals = steps.iter().filter(|id| id.signal_number != 0);
         let receiving = Receiving(self, signals.map(|id| id.name.clone()).collect());
         self.state.lock().order.start_receiving(&receiving.1);
+        let reservation = SignalReservation(self, &steps);
         self.until_completed(steps.clone(), count).await?;
         let position = self.timeline(|timeline| timeline.satisfied_at(&steps, count));
         self.take_turn(position).await;
+        reservation.keep();
         Ok(())
     }
 

@@ -31,7 +31,7 @@ struct Entry {
 #[derive(Debug, Default)]
 struct SignalNumbers {
     highest: u32,
-    /// The numbers of the waits that lost a race or could not be opened. The next waits reuse them.
+    /// The numbers of the waits that lost a race, were dropped or could not be opened. The next waits reuse them.
     released: BTreeSet<u32>,
 }
 
@@ -139,14 +139,13 @@ impl Timeline {
         }
     }
 
-    /// Returns the ID for the handler's next wait for a signal with this name, and whether an earlier wait had that ID.
-    pub(super) fn next_signal(&mut self, name: &str) -> (v1::StepId, bool) {
+    /// Returns the ID for the handler's next wait for a signal with this name.
+    pub(super) fn next_signal(&mut self, name: &str) -> v1::StepId {
         let numbers = self.signals.entry(name.to_owned()).or_default();
-        let released = numbers.released.pop_first();
-        let signal_number = released.unwrap_or(numbers.highest + 1);
+        let signal_number = numbers.released.pop_first().unwrap_or(numbers.highest + 1);
         numbers.highest = numbers.highest.max(signal_number);
         let name = name.to_owned();
-        (v1::StepId { name, signal_number }, released.is_some())
+        v1::StepId { name, signal_number }
     }
 
     /// Passes an unread signal on to the next wait for its name. Other steps are ignored.
