@@ -48,6 +48,7 @@ fn status(job: &JobInfo, step: &StepInfo, now: SystemTime) -> String {
         (StepState::Pending, _) if step.awaited && job.is_suspended() => return format!("awaited{}", due(step, now)),
         (StepState::Pending, _) => return format!("open{}", due(step, now)),
         (StepState::Succeeded, StepType::Timer) => "elapsed",
+        (StepState::Succeeded, StepType::Signal) if step.opened_at.is_none() => "unread",
         (StepState::Succeeded, StepType::Event | StepType::Signal) => "received",
         (StepState::TimedOut, _) => "timed out",
         // A child that succeeded fails its step if the result is too large.
@@ -252,6 +253,14 @@ mod tests {
 1970-01-01T00:01:40.000Z  signal "approval" #1: open"#;
         assert_eq!(lines(&suspended_job(), &steps, at(200)).join("\n"), expected);
         assert!(lines(&dead_job(), &steps, at(200))[3].ends_with("timer \"limit\": not completed"));
+    }
+
+    #[test]
+    fn signal_without_a_wait_is_unread() {
+        let mut signal = step(StepType::Signal, "aproval", StepState::Succeeded);
+        assert!(status(&suspended_job(), &signal, at(200)).starts_with("received"));
+        signal.opened_at = None;
+        assert!(status(&suspended_job(), &signal, at(200)).starts_with("unread"));
     }
 
     #[test]
