@@ -47,7 +47,10 @@ impl JobSpec {
         let steps = self.inherited_steps();
         let named = steps.iter().enumerate().filter(|(_, step)| &*step.name == name);
         let Some((first, _)) = named.min_by_key(|(_, step)| step.signal_number()) else {
-            let allowed = format!("the name of one of the job's {} steps", steps.len());
+            let allowed = format!(
+                "the name of one of the job's {} recorded steps; a plain redrive runs the steps that were not recorded",
+                steps.len()
+            );
             return Err(OutOfRange::new("from_step", format!("{name:?}"), &allowed));
         };
         let is_unread = steps[first].signal_number() != 0 && steps[first].opened == 0;
