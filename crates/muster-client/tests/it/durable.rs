@@ -319,7 +319,7 @@ async fn compensated_failure_is_not_marked_for_redrive() {
 async fn failure_that_is_read_again_stays_compensated() {
     async fn saga(context: Context) -> Result<String, JobError> {
         let (a, b) = (context.start("a", Pack(1)).await?, context.start("b", Pack(1)).await?);
-        a.result().await.unwrap_err();
+        assert!(a.result().await.is_err());
         context.step("refund", async || Ok::<_, JobError>(())).await?;
         context.gather(&[b, a]).await?;
         Ok("booked".to_owned())
@@ -376,7 +376,7 @@ async fn branches_receive_outcomes_in_log_order() {
 #[tokio::test]
 async fn next_receive_continues_a_dropped_wait() {
     async fn decide(context: Context) -> Result<String, JobError> {
-        tokio::try_join!(context.receive("go", None), context.call("a", Pack(1))).unwrap_err();
+        assert!(tokio::try_join!(context.receive("go", None), context.call("a", Pack(1))).is_err());
         Ok(context.receive("go", None).await?.unwrap().id)
     }
     let mut flow = Flow::start(decide).await;
@@ -393,7 +393,7 @@ async fn continued_wait_receives_its_signal_in_log_order() {
                 received.push(format!("{child}={}", signal.unwrap().id));
                 Ok(())
             };
-            tokio::try_join!(receive, context.call(child, Pack(1))).unwrap_err();
+            assert!(tokio::try_join!(receive, context.call(child, Pack(1))).is_err());
         }
         Ok(received.join(" "))
     }
