@@ -115,7 +115,9 @@ def check_job_with_old_step_suspends(node: int) -> None:
     require(report["state"] == "JOB_STATE_BLOCKED", f"the suspension led to {report}")
     call(node, "JobService/SignalJob", id=job["id"], name="go")
     resumed = call(node, "WorkerService/FetchJobs", kinds=[{"kind": "durable"}])["jobs"][0]
-    require(job["steps"] == resumed["steps"] == [STEP], f"the job was leased as {job}, and then as {resumed}")
+    # A step of an older release gets its position when the job records another step.
+    is_kept = job["steps"] == [STEP] and resumed["steps"] == [{**STEP, "position": 1}]
+    require(is_kept, f"the job was leased as {job}, and then as {resumed}")
 
 
 class Upgrade:
