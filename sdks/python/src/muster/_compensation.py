@@ -58,7 +58,7 @@ class Failure:
         """
         branch = self._identify_branch()
         has_received = (branch and branch == self._branch) or self._exception in step_failures(sys.exc_info()[1])
-        # The exception has ended its task, and has not reached the task that awaits it yet.
+        # The failing task has finished, but the task that awaits it has not received the exception yet.
         is_propagating = (task := self._task) is not None and task.done()
         if not has_received and is_propagating and branch is not self._context._task:
             return False
