@@ -32,14 +32,22 @@ pub enum JobType {
     Fifo,
 }
 
+/// The outcome of all attempts of a worker. No job succeeds before the drain, because it would run again if the report
+/// were lost when the worker shuts down.
+#[derive(Clone, Copy)]
+pub enum Outcome {
+    Failure,
+    Success,
+}
+
 /// A queue with jobs of one type, which one caller fills in order.
 pub struct Queue {
     pub name: String,
     pub job_type: JobType,
     /// The fencing token with which each job succeeded, or 0. Tokens increase in the order in which jobs start.
     fences: Vec<AtomicU64>,
-    pub failed: AtomicU64,
-    pub succeeded: AtomicU64,
+    failed: AtomicU64,
+    succeeded: AtomicU64,
 }
 
 impl Queue {
@@ -96,18 +104,20 @@ impl Queue {
         Ok(())
     }
 
-    fn handle(&self, payload: &RawPayload, context: &Context) -> Result<(), JobError> {
-        if self.job_type == JobType::Retrying && context.attempt() == 1 {
-            self.failed.fetch_add(1, Ordering::Relaxed);
-            let frame = |depth| {
-                format!(
-                    "  File \"/srv/app/module_{depth}.py\", line {}, in handle_request\n",
-                    depth * 37
-                )
-            };
-            let trace: Vec<String> = (10..42).map(frame).collect();
-            return Err(JobError::retry_after(DELAY, "the service is unavailable").with_details(trace.concat()));
-        }
+    fn fail(&self, context: &Context) -> Result<(), JobError> {
+        self.failed
+            .fetch_add((context.attempt() == 1).into(), Ordering::Relaxed);
+        let frame = |depth| {
+            format!(
+                "  File \"/srv/app/module_{depth}.py\", line {}, in handle_request\n",
+                depth * 37
+            )
+        };
+        let trace: Vec<String> = (10..42).map(frame).collect();
+        Err(JobError::retry_after(DELAY, "the service is unavailable").with_details(trace.concat()))
+    }
+
+    fn succeed(&self, payload: &RawPayload, context: &Context) -> Result<(), JobError> {
         let number = payload
             .data
             .first_chunk()
@@ -125,11 +135,23 @@ impl Queue {
         Ok(())
     }
 
-    /// Runs a worker until `counter` reaches `jobs`. Fails if the counter stalls.
-    pub async fn work(self: Arc<Self>, client: Client, counter: fn(&Self) -> &AtomicU64, jobs: u64) -> Result<()> {
+    fn count(&self, outcome: Outcome) -> u64 {
+        match outcome {
+            Outcome::Failure => self.failed.load(Ordering::Relaxed),
+            Outcome::Success => self.succeeded.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Runs a worker until `jobs` jobs have had this outcome. Fails if it makes no progress for a minute.
+    pub async fn work(self: Arc<Self>, client: Client, outcome: Outcome, jobs: u64) -> Result<()> {
         let queue = Arc::clone(&self);
-        let handler =
-            move |payload, context| std::future::ready(queue.handle(&payload, &context).map(|()| Default::default()));
+        let handler = move |payload, context| {
+            let result = match outcome {
+                Outcome::Failure => queue.fail(&context),
+                Outcome::Success => queue.succeed(&payload, &context),
+            };
+            std::future::ready(result.map(|()| Default::default()))
+        };
         let worker = Worker::builder(&client)
             .queue(&self.name)
             .concurrency(64)
@@ -137,7 +159,7 @@ impl Queue {
             .raw_handler(KIND, handler);
         let queue = Arc::clone(&self);
         let done = async move {
-            let count = || counter(&queue).load(Ordering::Relaxed);
+            let count = || queue.count(outcome);
             let mut idle_ticks = 0;
             while count() < jobs && idle_ticks < 6_000 {
                 let before = count();
@@ -146,7 +168,7 @@ impl Queue {
             }
         };
         worker.build()?.run_until(done).await?;
-        let count = counter(&self).load(Ordering::Relaxed);
+        let count = self.count(outcome);
         ensure!(
             count >= jobs,
             "queue {} stalled after {count} of {jobs} jobs",

@@ -14,7 +14,7 @@ use muster_bench::BenchArgs;
 use muster_client::{Client, JobSearch, NewTenant};
 use tokio::task::JoinSet;
 
-use crate::load::{DELAY, JobType, LOOKUP_STRIDE, Queue};
+use crate::load::{DELAY, JobType, LOOKUP_STRIDE, Outcome, Queue};
 use crate::node::Node;
 
 const QUEUES: usize = 6;
@@ -124,7 +124,7 @@ async fn main() -> Result<()> {
             .iter()
             .filter(|queue| queue.job_type == JobType::Retrying)
             .cloned();
-        all(retrying.map(|queue| queue.work(client.clone(), |queue| &queue.failed, per_queue as u64))).await?;
+        all(retrying.map(|queue| queue.work(client.clone(), Outcome::Failure, per_queue as u64))).await?;
         // The phase includes the remaining timers and compactions.
         tokio::time::sleep(DELAY).await;
         Ok(())
@@ -142,7 +142,7 @@ async fn main() -> Result<()> {
     let workers = queues
         .iter()
         .cloned()
-        .map(|queue| queue.work(client.clone(), |queue| &queue.succeeded, drained as u64));
+        .map(|queue| queue.work(client.clone(), Outcome::Success, drained as u64));
     phase("drain", &node, drained * QUEUES, all(workers)).await?;
     queues.iter().try_for_each(|queue| queue.check(drained))
 }
