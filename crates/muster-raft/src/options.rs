@@ -92,7 +92,7 @@ pub struct RaftOptions {
     /// no limit. Default 0.
     pub jobs_memory: u64,
     /// The limit for the size of all live jobs, whether in memory or on disk, or 0 for no limit. The smallest limit among
-    /// the members applies. Default: an eighth of the file system, but at least `jobs_memory`.
+    /// the members applies. Default: a quarter of the file system, or no limit if `jobs_memory` is 0.
     pub backlog_limit: Option<u64>,
     /// The hooks through which `muster test-server` controls time and injects faults. Nothing else sets them. Default:
     /// none.

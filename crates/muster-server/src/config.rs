@@ -131,7 +131,7 @@ pub struct RaftTable {
     #[serde(deserialize_with = "size::deserialize_some")]
     pub memory_limit: Option<usize>,
     /// The limit on the size of all live jobs, whether in memory or on disk. The smallest node sets the limit for the
-    /// cluster. Default: an eighth of the file system, but at least the memory for jobs. `"0B"` disables the limit.
+    /// cluster. Default: a quarter of the file system. `"0B"` disables the limit.
     #[serde(deserialize_with = "size::deserialize_some")]
     pub backlog_limit: Option<usize>,
 }

@@ -48,7 +48,7 @@ resources:
 memoryLimitPercent: 75
 
 storage:
-  # The default backlog_limit is an eighth of this size.
+  # The default backlog_limit is a quarter of this size.
   size: 50Gi
   # Defaults to the cluster's default storage class.
   className: ""

@@ -17,15 +17,12 @@ use crate::types::OpenRaft;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Returns a node's default limit; 0 means unlimited. The rest of the disk is needed for the history, for compactions,
-/// and for a received snapshot, which is stored twice next to the old state.
+/// Returns a node's default limit; 0 means unlimited, as does a disk that has not been measured yet.
+///
+/// A backlog can need three times its size. A received snapshot is stored twice next to the old state, and while jobs
+/// with large payloads finish, each payload is in the state, in a paging file and in the history.
 fn default_limit(disk_size: u64, jobs_memory: u64) -> u64 {
-    // The disk size is 0 until it has been measured. A guess would lower the limit of the whole cluster.
-    if jobs_memory == 0 || disk_size == 0 {
-        0
-    } else {
-        (disk_size / 8).max(jobs_memory)
-    }
+    if jobs_memory == 0 { 0 } else { disk_size / 4 }
 }
 
 /// The background task that applies the smallest limit among the members, publishes the backlog's metrics, and warns
@@ -103,8 +100,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn default_is_an_eighth_of_a_known_disk_but_at_least_the_job_memory() {
+    fn default_is_a_quarter_of_a_known_disk_unless_memory_is_unlimited() {
         let limits = [(800, 10), (800, 500), (0, 10), (800, 0)].map(|(disk, memory)| default_limit(disk, memory));
-        assert_eq!(limits, [100, 500, 0, 0]);
+        assert_eq!(limits, [200, 200, 0, 0]);
     }
 }
