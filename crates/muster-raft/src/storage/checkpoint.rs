@@ -196,6 +196,8 @@ impl CheckpointWriter {
             for ((spec, _), moved) in part.iter().zip(moved) {
                 state.core.page(spec, moved);
             }
+            // Otherwise a node whose memory was full would reject every new job, and so never measure it again.
+            self.memory.set_used(state.core.memory());
             MutexGuard::unlock_fair(state);
             self.held_for_paging.record(since.elapsed());
         }

@@ -70,6 +70,7 @@ async fn backlog_payloads_are_paged_out_even_after_restart() {
     for from in (1..=JOBS).step_by(1_000) {
         propose(&first, from..from + 1_000).await;
         first.raft.checkpoint().await.unwrap();
+        assert_eq!(first.raft.memory().used, first.raft.read(Core::memory));
     }
     let (paged, in_memory) = first.raft.read(|core| (core.paged(), core.in_memory()));
     assert!(
