@@ -10,7 +10,7 @@ use crate::collections::refs::{LaneRef, OrderRef};
 use crate::core::Core;
 use crate::jobs::job::Priority;
 use crate::jobs::timer::replicated;
-use crate::protocol::ids::Timestamp;
+use crate::protocol::ids::{Millis, Timestamp};
 
 /// The maximum number of jobs that are loaded from a list at once.
 const BATCH_MAX: usize = 256;
@@ -20,6 +20,8 @@ const ALL_BATCHES_MAX: usize = 8_192;
 const BYTES_PER_JOB: u64 = 2 << 10;
 /// The maximum number of lists that wait to be read ahead.
 const UPCOMING_MAX: usize = 64;
+/// The minimum time after the present up to which a scan looks for the next timer.
+const LOOKAHEAD_MIN: Millis = 10_000;
 
 /// The number of cold entries in an ordered list, and their bounds. The bounds let a scan skip deleted entries, and
 /// often make it unnecessary.
@@ -170,16 +172,34 @@ impl Core {
         (list.len > 0).then_some(list)
     }
 
-    /// Loads between one and `max` jobs from the front of a list, but no timers that are not due, and raises the list's
-    /// lower bound.
+    /// Returns the position at which a scan of a list ends. Finished jobs can leave millions of deleted expiries in the
+    /// future, and a scan has to step over each. A scan of timers therefore looks only as far ahead as the last load is
+    /// in the past, so that the search for a distant timer takes a logarithmic number of ticks.
+    fn scan_end(&mut self, id: ListId, list: &ColdList) -> SortKey {
+        let ListId::Timers(set) = id else { return list.upper };
+        let now = self.meta.now;
+        let lookahead = now
+            .saturating_sub(*self.cold.timers_loaded_at.get_or_insert(now))
+            .max(LOOKAHEAD_MIN);
+        let offset = if set.is_wall_clock() { self.meta.clock_offset } else { 0 };
+        let end = SortKey::new(now.saturating_add_signed(offset).saturating_add(lookahead), 0);
+        end.min(list.upper)
+    }
+
+    /// Loads up to `max` jobs from the front of a list, but no timers that are not due, and raises the list's lower
+    /// bound.
     fn load_front(&mut self, id: ListId, prefix: Vec<u8>, max: usize) {
         let Some(list) = self.cold_list(id).copied() else {
             return;
         };
-        // One more entry is read, because it is the new lower bound.
-        let (positions, ids) = required(self.read_front(&list, prefix.clone(), max + 1));
+        let end = self.scan_end(id, &list);
+        // One more entry is read, because it is the new lower bound. If there is none up to `end`, then `end` is the bound.
+        let (mut positions, ids) = required(self.read_front(&list, prefix.clone(), end, max + 1));
         let is_due = |at: &SortKey| !matches!(id, ListId::Timers(set) if self.due_time(set, *at) > self.meta.now);
         let due = positions.partition_point(is_due);
+        if positions.len() <= max && end < list.upper {
+            positions.push(end);
+        }
         let (mut records, mut bytes) = (Vec::new(), 0);
         for record in self.cold.store.records(&ids[..due.min(max)]).map(required) {
             bytes += record.size();
@@ -189,8 +209,11 @@ impl Core {
             }
         }
         if (2..due).contains(&records.len()) && self.cold.upcoming.len() < UPCOMING_MAX {
-            let rest = key::between(prefix, positions[records.len()], list.upper);
+            let rest = key::between(prefix, positions[records.len()], end);
             self.cold.upcoming.push((rest, records.len()));
+        }
+        if matches!(id, ListId::Timers(_)) && !records.is_empty() {
+            self.cold.timers_loaded_at = Some(self.meta.now);
         }
         let mut records = records.into_iter();
         for at in positions {
@@ -204,22 +227,29 @@ impl Core {
         }
     }
 
+    /// Reads the first `max` entries of a list that are not after `end`.
     fn read_front(
         &self,
         list: &ColdList,
         prefix: Vec<u8>,
+        end: SortKey,
         max: usize,
     ) -> Result<(Vec<SortKey>, Vec<RecordId>), ColdError> {
         let store = &self.cold.store;
-        let mut entries = store.scan(key::between(prefix, list.lower, list.upper), Direction::Ascending);
+        let entries = store.scan(key::between(prefix, list.lower, end), Direction::Ascending);
         let incomplete = || store.corrupt(format!("an index has fewer entries than its summary {list:?}"));
-        let read = |_| {
-            let (key, value) = entries.next().ok_or_else(incomplete)??;
+        let read = |entry: Result<(Vec<u8>, Vec<u8>), ColdError>| {
+            let (key, value) = entry?;
             Ok((
                 SortKey::of_entry(&key).ok_or_else(incomplete)?,
                 store.decode::<RecordId>(&value)?,
             ))
         };
-        (0..list.len.min(max as u64)).map(read).collect()
+        let wanted = list.len.min(max as u64) as usize;
+        let (positions, ids): (Vec<_>, Vec<_>) = entries.take(wanted).map(read).collect::<Result<_, _>>()?;
+        if positions.len() < wanted && end == list.upper {
+            return Err(incomplete());
+        }
+        Ok((positions, ids))
     }
 }

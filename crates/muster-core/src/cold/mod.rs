@@ -41,6 +41,7 @@ pub use verify::verify_cold_jobs;
 
 use crate::collections::refs::{LaneRef, TenantRef};
 use crate::core::Core;
+use crate::protocol::ids::Timestamp;
 use crate::protocol::query::Acceptance;
 
 /// The memory of the summary of a lane that has cold jobs, in bytes.
@@ -64,6 +65,8 @@ pub(crate) struct Cold {
     is_behind: bool,
     /// The key ranges of index entries that are likely to be loaded next, and the number of entries in each.
     upcoming: Vec<(std::ops::Range<Vec<u8>>, usize)>,
+    /// The time at which the timers of cold jobs were last loaded, or first scanned.
+    timers_loaded_at: Option<Timestamp>,
     evictions: u64,
     loads: u64,
 }
