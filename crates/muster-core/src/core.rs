@@ -146,6 +146,8 @@ pub(crate) struct Entry {
     pub(crate) prefetched: u32,
     /// The number of jobs that finished in this entry.
     pub(crate) ended: usize,
+    /// The total `load_size` of the jobs whose timers have fired in this entry.
+    pub(crate) due_bytes: u64,
     /// The number of administrative requests applied in this entry.
     pub(crate) requests: u32,
     /// The number of schedules created and manual runs requested in this entry, from which their ids are derived.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::report::{Crash, Ending};
+use crate::cold::LOAD_BYTES_MAX;
 use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobState};
@@ -17,6 +18,9 @@ impl Core {
     pub(super) fn tick(&mut self) -> Reply {
         let now = self.meta.now;
         for _ in 0..TIMERS_MAX {
+            if self.entry.due_bytes > LOAD_BYTES_MAX {
+                break;
+            }
             self.load_due_timers();
             if self.free_due_key() || self.end_overdue() || self.expire_poller(now) || self.end_due_hold() {
                 continue;
@@ -42,8 +46,16 @@ impl Core {
         Reply::Done
     }
 
+    /// Counts a job whose timer fires towards the size of the jobs that one log entry may load.
+    pub(crate) fn count_due(&mut self, number: JobRef) {
+        self.entry.due_bytes += self.load_size(&self.jobs[number]);
+    }
+
     fn fire(&mut self, timer: Timer) {
         let number = timer.target;
+        if timer.what != TimerKind::Fleet {
+            self.count_due(number);
+        }
         match timer.what {
             TimerKind::Due => {
                 let state = self.due_state(number);

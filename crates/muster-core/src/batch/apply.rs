@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{BatchChange, BatchChanged, BatchCommand, BatchCounts, BatchRow, Callback, Entrance, Key, NewBatch, Sweep};
 use crate::apply::out_of_range;
+use crate::cold::LOAD_BYTES_MAX;
 use crate::collections::refs::TenantRef;
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, Origin, Payload};
@@ -18,8 +19,6 @@ use crate::storage::stored_text::worded;
 
 /// The maximum number of live jobs that one step of a batch cancellation scans.
 const SCAN_MAX: usize = 10_000;
-/// The maximum total size of those jobs, because they may have to be read from the disk.
-const SCAN_BYTES_MAX: u64 = 16 << 20;
 /// The maximum number of finished job batches that one log entry removes after their retention period.
 const FORGET_MAX: usize = 100;
 
@@ -191,15 +190,12 @@ impl Core {
         let Some(row) = self.batches.rows.get(&key) else { return };
         let Some(Sweep { from, grace }) = row.sweep else { return };
         let tenant = TenantRef::of(row.tenant);
-        let inspect = |job: &crate::jobs::live::Job| (job.spec.is_in_batch(row.id), job.charged().total());
+        let inspect = |job: &crate::jobs::live::Job| (job.spec.is_in_batch(row.id), self.load_size(job));
         let live = self.scan_jobs(tenant, (from, row.added_at), SCAN_MAX + 1, inspect);
         let mut bytes = 0;
         let (mut own, mut rest) = (Vec::new(), None);
         for (scanned, (from, (is_own, size))) in live.enumerate() {
-            if scanned == SCAN_MAX
-                || own.len() == CANCELS_MAX
-                || (bytes > SCAN_BYTES_MAX && self.has(Feature::ColdJobs))
-            {
+            if scanned == SCAN_MAX || own.len() == CANCELS_MAX || bytes > LOAD_BYTES_MAX {
                 rest = Some(Sweep { from, grace });
                 break;
             }

@@ -2,13 +2,14 @@
 
 use super::key::{self, SortKey};
 use super::record::{IndexEntries, Record, RecordId};
-use super::required;
 use super::store::Direction;
 use super::summary::ColdTotals;
+use super::{LOAD_BYTES_MAX, required};
 use crate::collections::refs::{JobRef, OrderRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::JobSpec;
 use crate::jobs::live::{Job, Persistence};
+use crate::level::Feature;
 use crate::protocol::ids::{JobId, Timestamp};
 use crate::protocol::query::Acceptance;
 
@@ -112,18 +113,32 @@ impl Core {
         merged.take(max)
     }
 
-    /// Loads and returns a tenant's first `max` live jobs, in order of acceptance.
+    /// Returns the number of bytes that a node may have to read from its disk if the job changes, because the job is cold
+    /// or its payload is paged. It is the same on all replicas.
+    pub(crate) fn load_size(&self, job: &Job) -> u64 {
+        if self.has(Feature::ColdJobs) {
+            job.charged().total()
+        } else {
+            0
+        }
+    }
+
+    /// Loads and returns a tenant's first live jobs, in order of acceptance: `max` jobs, or fewer if they are large.
     pub(crate) fn load_oldest_jobs(&mut self, tenant: TenantRef, max: usize) -> Vec<JobRef> {
-        let oldest: Vec<_> = self
-            .scan_jobs(tenant, (Acceptance::default(), Timestamp::MAX), max, |_| ())
-            .collect();
-        if let (Some(cold), Some((last, ()))) = (self.cold.tenants.get_mut(&tenant), oldest.last()) {
+        let (mut oldest, mut bytes) = (Vec::new(), 0);
+        let all_time = (Acceptance::default(), Timestamp::MAX);
+        for (accepted, size) in self.scan_jobs(tenant, all_time, max, |job| self.load_size(job)) {
+            oldest.push(accepted);
+            bytes += size;
+            if bytes > LOAD_BYTES_MAX {
+                break;
+            }
+        }
+        if let (Some(cold), Some(last)) = (self.cold.tenants.get_mut(&tenant), oldest.last()) {
             cold.first = cold.first.max(*last);
         }
-        oldest
-            .into_iter()
-            .map(|(accepted, ())| self.load_accepted(tenant, accepted))
-            .collect()
+        let load = |accepted| self.load_accepted(tenant, accepted);
+        oldest.into_iter().map(load).collect()
     }
 
     fn load_by_key(&mut self, key: &[u8]) {

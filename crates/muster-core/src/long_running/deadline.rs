@@ -67,6 +67,7 @@ impl Core {
             return false;
         };
         self.take_deadline(number);
+        self.count_due(number);
         let job = &self.jobs[number];
         let (id, tenant) = (job.spec.id, self.dispatch.lanes()[job.lane].tenant);
         if job.state != JobState::Running {

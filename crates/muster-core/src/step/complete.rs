@@ -133,6 +133,9 @@ impl Core {
         let Some(key) = first.filter(|(at, _)| *at <= self.meta.now).map(|(_, key)| key.clone()) else {
             return false;
         };
+        if let Some(number) = self.resident_number(key.0) {
+            self.count_due(number);
+        }
         self.complete_step(&key, |step, _| {
             step.state = match step.source {
                 StepSource::Timer { .. } => StepState::Succeeded,
