@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_core::Core;
 use muster_failpoint::{Injected, failpoint};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::time::Instant;
@@ -100,7 +99,7 @@ impl CheckpointerState {
 /// Waits until the next checkpoint is due: until the state has changes to write, and then until `pause` has elapsed or
 /// memory use has grown too much.
 async fn pause_until_due(context: &Context, pause: Duration) {
-    let memory_used = || read(context.consensus.as_ref(), Core::memory).unwrap_or(0);
+    let memory_used = || read(context.consensus.as_ref(), |core| core.memory() + core.loaded_memory()).unwrap_or(0);
     let mut applied = context.consensus.applied();
     applied.mark_unchanged();
     let before = memory_used();

@@ -6,7 +6,7 @@ use muster_store::{Identity, LogEntry, LogPosition, Store};
 use crate::convert;
 use crate::error::Error;
 use crate::options::MemberConfig;
-use crate::storage::{AppliedState, Decoded, StateFacts};
+use crate::storage::{AppliedState, Decoded, LOADED_MAX, StateFacts};
 use crate::types::{LeaderId, LogId, Vote};
 
 /// The number of changed rows and finished jobs at which an offline log replay writes a checkpoint. This limits the
@@ -96,7 +96,10 @@ impl OfflineState {
         check_level_supported(entry.sets_level().unwrap_or(LEVEL_MIN), next)?;
         self.applied.apply(entry).map_err(|error| corrupt(error.to_string()))?;
         let core = &self.applied.core;
-        if self.applied.ended.len() + core.changes_len() >= WRITE_AFTER || core.evictable_memory() > self.write_above {
+        if self.applied.ended.len() + core.changes_len() >= WRITE_AFTER
+            || core.evictable_memory() > self.write_above
+            || core.loaded_memory() > LOADED_MAX
+        {
             self.write()?;
         }
         Ok(())

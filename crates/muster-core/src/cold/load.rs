@@ -166,7 +166,11 @@ impl Core {
             notes,
             steps,
         } = record;
-        let (id, tenant, accepted) = (row.spec.id, TenantRef::of(row.tenant), row.accepted());
+        let (id, tenant) = (row.spec.id, TenantRef::of(row.tenant));
+        let record_id = RecordId {
+            tenant: row.tenant,
+            accepted: row.accepted(),
+        };
         let missing = || self.cold.store.corrupt(format!("the lane of job {id} has no summary"));
         let lane = *required(self.cold.lanes.get(&lane_number).ok_or_else(missing));
         let mut job = self.job_from_row(tenant, lane, row);
@@ -193,14 +197,11 @@ impl Core {
         for (set, _) in entries.timers {
             self.cold.summary.timers[set as usize].len -= 1;
         }
-        for key in entries.keys.into_iter().chain([RecordId {
-            tenant: tenant.id(),
-            accepted,
-        }
-        .key()])
-        {
+        let buffered = self.cold.store.pending_bytes();
+        for key in entries.keys.into_iter().chain([record_id.key()]) {
             self.cold.store.write(key, None);
         }
+        self.dirty.loaded += size.total() + (self.cold.store.pending_bytes() - buffered) as u64;
 
         self.notes.put_all(notes);
         self.steps.put_all(tenant.id(), id, steps);

@@ -125,6 +125,12 @@ impl Core {
         }
     }
 
+    /// Returns the approximate size of the cold jobs that were loaded since the last checkpoint, and of the paged payloads
+    /// whose jobs have changed. The next checkpoint needs that much memory, even if the jobs have finished.
+    pub fn loaded_memory(&self) -> u64 {
+        self.dirty.loaded
+    }
+
     /// Records that the [`ColdStore`] now contains all changes that [`Core::take_changes`] has returned. Returns the
     /// core's copy of them, so that the caller can free it after releasing the state.
     pub fn checkpoint_written(&mut self) -> ColdChanges {

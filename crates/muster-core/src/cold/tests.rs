@@ -4,6 +4,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::twins::Twin;
 use super::*;
 use crate::testing::{Harness, failed, job, strict, unique, with_keys};
@@ -146,6 +148,61 @@ fn tick_corrects_an_early_bound_without_loading_jobs() {
     core.meta.now = core.next_due().unwrap();
     apply(&mut core, Command::Tick);
     assert_eq!((core.next_due(), core.jobs.len()), (Some(bed.now + 2_000), 0));
+}
+
+#[test]
+fn search_for_the_next_timer_looks_further_ahead_with_each_tick() {
+    const DAY: Millis = 86_400_000;
+    let bed = harness_with([(1, 1_000), (2, DAY)].into_iter().map(|(id, delay)| JobSpec {
+        start: Start::After(delay),
+        ..job(id)
+    }));
+    let (mut core, mut ticks) = (evicted(&bed).core, Vec::new());
+    while let Some(due) = core.next_due() {
+        core.meta.now = due;
+        apply(&mut core, Command::Tick);
+        ticks.push(due - bed.now);
+    }
+    assert_eq!(ticks[..4], [1_000, 11_000, 21_000, 41_000]);
+    assert_eq!((ticks.len(), ticks.last(), core.live().available), (16, Some(&DAY), 2));
+}
+
+/// Returns 600 jobs that expire together, and the number of them that one log entry may load.
+fn large_expiring_jobs() -> (Harness, u64) {
+    let large = |id| {
+        let mut spec = job(id);
+        spec.tenant = "large".into();
+        spec.payload.data = Bytes::from_static(&[0; 16 << 10]);
+        spec.options.expires_in = 1_000;
+        spec
+    };
+    let mut bed = Harness::new();
+    bed.set_tenant("large", TenantSettings::default());
+    bed.one(enqueue((1..=600).map(large)));
+    (bed, LOAD_BYTES_MAX / large(1).memory() + 1)
+}
+
+#[test]
+fn tick_and_purge_are_bounded_in_bytes() {
+    let (mut bed, per_entry) = large_expiring_jobs();
+    bed.suspend("large");
+    for command in [Command::Tick, TenancyCommand::Empty { name: "large".into() }.into()] {
+        for mut core in [Twin::of(&bed.core).unwrap().core, evicted(&bed).core] {
+            core.meta.now += 1_000;
+            apply(&mut core, command.clone());
+            assert_eq!(core.live().total(), 600 - per_entry, "{command:?}");
+        }
+    }
+}
+
+#[test]
+fn jobs_that_are_loaded_and_finish_occupy_memory_until_the_next_checkpoint() {
+    let mut core = evicted(&large_expiring_jobs().0).core;
+    core.meta.now += 1_000;
+    apply(&mut core, Command::Tick);
+    assert!(core.loaded_memory() > LOAD_BYTES_MAX && core.memory() < LOAD_BYTES_MAX / 4);
+    core.take_changes();
+    assert_eq!(core.loaded_memory(), 0);
 }
 
 #[test]

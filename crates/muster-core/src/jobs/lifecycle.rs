@@ -125,6 +125,7 @@ impl Core {
             self.orders[job.order].line.remove(place(&job, number));
         }
         let is_stored = job.kept != Persistence::Nothing;
+        self.dirty.loaded += job.unread_payload();
         self.dirty.jobs.mark_removed(job.spec.id, job.dirty, is_stored);
         if job.kept == Persistence::Paged {
             self.paged -= job.spec.payload.data.len() as u64;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::JobSpec;
-use crate::jobs::live::Persistence;
+use crate::jobs::live::{Job, Persistence};
 
 impl JobSpec {
     /// Returns a copy of this job specification that uses `payload`, which must contain the same bytes at a different
@@ -20,6 +20,17 @@ impl JobSpec {
         let mut moved = self.clone();
         moved.payload.data = payload;
         moved
+    }
+}
+
+impl Job {
+    /// Returns the size of the job's paged payload, unless the next checkpoint already has to read it.
+    pub(crate) fn unread_payload(&self) -> u64 {
+        if self.kept == Persistence::Paged && !self.dirty {
+            self.spec.payload.data.len() as u64
+        } else {
+            0
+        }
     }
 }
 
@@ -104,7 +115,7 @@ mod tests {
             tenant: "default".into(),
             job: JobId(1),
         });
-        assert_eq!(bed.core.in_memory(), 0);
+        assert_eq!((bed.core.in_memory(), bed.core.loaded_memory()), (0, 1_000));
         bed.core.check_invariants().unwrap();
     }
 

@@ -137,6 +137,8 @@ pub(crate) struct Dirty {
     /// The payload bytes that the state machine has copied from events and schedules into jobs since the last
     /// checkpoint.
     pub(crate) copied: u64,
+    /// See [`Core::loaded_memory`].
+    pub(crate) loaded: u64,
     pub(crate) jobs: DirtySlots<JobRef, JobId>,
     pub(crate) sessions: DirtySlots<SessionRef, SessionId>,
     pub(crate) tenants: Vec<TenantRef>,
@@ -204,6 +206,7 @@ impl Core {
     pub(crate) fn mark_job(&mut self, number: JobRef) {
         let job = &mut self.jobs[number];
         job.changed_index = self.entry.index;
+        self.dirty.loaded += job.unread_payload();
         self.dirty.jobs.mark(number, job.spec.id, &mut job.dirty);
         self.recharge(number);
     }
@@ -314,7 +317,7 @@ impl Core {
     /// write.
     pub fn take_changes(&mut self) -> Changes {
         let mut changes = Changes::default();
-        self.dirty.copied = 0;
+        (self.dirty.copied, self.dirty.loaded) = (0, 0);
         if std::mem::take(&mut self.dirty.meta) {
             changes.put.push(Row::Meta(self.meta.clone()));
         }

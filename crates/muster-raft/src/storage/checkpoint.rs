@@ -162,10 +162,11 @@ impl CheckpointWriter {
         eviction::resident_max(self.store.state().resident_max(), self.memory.now().limit, &state.core)
     }
 
-    /// Returns whether jobs are entering memory faster than checkpoints evict them.
+    /// Returns whether jobs are entering memory faster than checkpoints remove them.
     pub(super) fn is_overdue(&self, state: &AppliedState) -> bool {
         let evictable = state.core.evictable_memory();
-        evictable > state.checkpoint_above && evictable > self.resident_max(state)
+        (evictable > state.checkpoint_above && evictable > self.resident_max(state))
+            || state.core.loaded_memory() > eviction::LOADED_MAX
     }
 
     /// Waits for a checkpoint that is in progress, and then writes another one if it is still overdue.

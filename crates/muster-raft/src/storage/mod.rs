@@ -13,6 +13,7 @@ mod suite;
 
 pub(crate) use checkpoint::CheckpointWriter;
 pub use checkpoint::PinnedState;
+pub(crate) use eviction::LOADED_MAX;
 pub(crate) use lock_metrics::StateUser;
 pub(crate) use log::LogAdapter;
 pub(crate) use machine::{Machine, MachineParts, Watches};
