@@ -155,3 +155,19 @@ async fn batch_cancellation_and_tenant_purge_leave_no_cold_jobs() {
     assert_eq!(client.get(unrelated[0]).await.unwrap().state, JobState::Scheduled);
     stop_and_check(&mut cluster, 1, 10).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn page_of_a_bulk_cancellation_is_bounded_in_bytes() {
+    let cluster = Cluster::start_with(EVICT_ALL).await;
+    let (client, address) = (cluster.client().await, cluster.address(1));
+    for _ in 0..20 {
+        let job = RawJob::new("video", vec![b'1'; 1_000_000]);
+        client.enqueue_raw(job, Enqueue::new()).await.unwrap();
+    }
+    let mut request = json!({ "filter": { "kind": "video" } });
+    let first = call_json(&address, "JobService/CancelJobs", request.clone()).await;
+    request["pageToken"] = first["nextPageToken"].clone();
+    assert_eq!(first["cancelled"], 17);
+    let second = call_json(&address, "JobService/CancelJobs", request).await;
+    assert_eq!(second["cancelled"], 3);
+}

@@ -11,6 +11,7 @@ pub(crate) mod list;
 pub(crate) mod operate;
 pub(crate) mod priority;
 pub(crate) mod redrive;
+mod scans;
 pub(crate) mod selection;
 pub(crate) mod signal;
 pub(crate) mod view;

@@ -8,17 +8,15 @@ use crate::api::Api;
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::services::jobs::list::token::{self, PageCursor};
+use crate::services::jobs::scans::{JOBS_PER_SCAN, scans_until};
 use crate::validate;
 use crate::validate::filter;
 use crate::validate::filter::{optional_name, optional_text};
 
 /// The maximum number of jobs that one bulk call, such as `SetPriority`, selects by id or by filter.
 pub(crate) const SELECTED_MAX: usize = 1_000;
-/// The maximum number of live jobs examined per acquisition of the state lock.
-const JOBS_PER_LOCK: usize = 2_000;
-/// The maximum number of times that one call takes the state lock to scan for matching jobs. A call may reach this
-/// limit before finding any job, and then returns only a page token.
-const SCANS_MAX: usize = 50;
+/// The total size of the selected jobs at which a page ends, because each changed job is written to disk again.
+const SELECTED_BYTES_MAX: u64 = 16 << 20;
 
 /// The jobs that a bulk request applies to: a list of ids, or one page of the jobs that match a filter.
 pub(crate) enum JobSelection {
@@ -77,15 +75,22 @@ impl Api {
     ) -> Result<(Vec<T>, String), Error> {
         let query = token::query(tenant, filter);
         let mut before = parse_cursor(page_token, query)?;
-        let mut jobs = Vec::new();
-        for _ in 0..SCANS_MAX {
+        let (mut jobs, mut bytes) = (Vec::new(), 0);
+        for _ in scans_until(deadline) {
             let left = SELECTED_MAX - jobs.len();
             let (rows, next) = self
-                .look_up(deadline, |core| core.jobs(tenant, filter, before, left, JOBS_PER_LOCK))
+                .look_up(deadline, |core| core.jobs(tenant, filter, before, left, JOBS_PER_SCAN))
                 .await?;
-            jobs.extend(rows.iter().filter_map(|row| wanted(row)));
             before = next;
-            if before.is_none() || jobs.len() >= SELECTED_MAX {
+            for (row, job) in rows.iter().filter_map(|row| Some((row, wanted(row)?))) {
+                jobs.push(job);
+                bytes += row.spec.memory();
+                if bytes >= SELECTED_BYTES_MAX {
+                    before = Some(row.accepted());
+                    break;
+                }
+            }
+            if before.is_none() || jobs.len() >= SELECTED_MAX || bytes >= SELECTED_BYTES_MAX {
                 break;
             }
         }

@@ -15,6 +15,7 @@ use crate::bounds::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX};
 use crate::caller::Caller;
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
+use crate::services::jobs::scans::{JOBS_PER_SCAN, scans_until};
 use crate::validate::filter;
 use crate::validate::filter::group_id;
 use crate::validate::filter::{optional_name, optional_text};
@@ -22,11 +23,6 @@ use crate::{convert, validate};
 use live_scans::LiveScans;
 use token::{PageCursor, PageToken};
 
-/// The maximum number of live jobs examined per acquisition of the state lock.
-const LIVE_BUDGET: usize = 2_000;
-/// The maximum number of times that the state lock is taken to fill one page of a job listing. A page may therefore be
-/// short or empty if few jobs match.
-const LIVE_SCANS_MAX: usize = 50;
 /// The maximum number of finished jobs examined per page.
 pub(crate) const HISTORY_BUDGET: usize = 10_000;
 
@@ -222,12 +218,12 @@ impl Api {
         if !filter.states.is_empty() && filter.states.iter().all(|state| state.is_terminal()) {
             return Ok((rows, None));
         }
-        for _ in 0..LIVE_SCANS_MAX {
+        for _ in scans_until(deadline) {
             let left = size - rows.len();
             let mut at = 0;
             let page = self.look_up(deadline, |core| {
                 at = core.meta().applied;
-                core.jobs(tenant, filter, before, left, LIVE_BUDGET)
+                core.jobs(tenant, filter, before, left, JOBS_PER_SCAN)
             });
             let (found, next) = page.await?;
             rows.extend(found);
