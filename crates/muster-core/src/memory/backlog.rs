@@ -229,13 +229,20 @@ impl Core {
         !self.is_memory_exhausted() && self.check_growth(number, growth, 1).is_ok()
     }
 
-    /// Runs the admission `check` for the children of a finishing job. They may exceed the tenant's share of the backlog,
-    /// because a full backlog can drain only if its jobs can finish.
+    /// Returns the budget for a job's steps and children. They may exceed the tenant's share of the backlog, because a
+    /// full backlog can drain only if its jobs can finish.
+    pub(crate) fn budget_for_progress(&self, number: JobRef) -> Option<MemoryBudget> {
+        let mut budget = self.entry.memory?;
+        if self.check_growth(number, Growth::Progress, 1).is_ok() {
+            budget.backlog = 0;
+        }
+        Some(budget)
+    }
+
+    /// Runs the admission `check` for the children of a finishing job under `budget_for_progress`.
     pub(crate) fn as_growth_of<T>(&mut self, parent: JobRef, check: impl FnOnce(&mut Self) -> T) -> T {
         let budget = self.entry.memory;
-        if self.check_growth(parent, Growth::Progress, 1).is_ok() {
-            self.entry.memory = budget.map(|budget| MemoryBudget { backlog: 0, ..budget });
-        }
+        self.entry.memory = self.budget_for_progress(parent);
         let result = check(self);
         self.entry.memory = budget;
         result

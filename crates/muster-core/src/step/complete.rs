@@ -12,7 +12,7 @@ use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::event::ReceivedEvent;
 use crate::jobs::job::{JobError, JobRow, JobState};
-use crate::memory::{Demand, Growth};
+use crate::memory::Growth;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{JobId, LogIndex, Name, TenantId};
 use crate::protocol::reply::{Event, Refusal};
@@ -81,7 +81,8 @@ impl Core {
             return Ok(());
         }
         let tenant = self.tenants[self.tenant_of_job(number)].row.id;
-        self.check_memory(tenant, Demand::carried(memory))
+        let budget = self.budget_for_progress(number).filter(|_| !self.entry.admitted);
+        budget.map_or(Ok(()), |budget| self.admit_memory(budget, tenant, memory))
     }
 
     /// Stores a new or changed step as it is.

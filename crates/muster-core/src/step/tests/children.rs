@@ -183,6 +183,17 @@ fn large_result_is_not_stored_while_memory_is_exhausted() {
 }
 
 #[test]
+fn steps_are_stored_until_the_backlog_reaches_twice_its_limit() {
+    let mut bed = running(job(1));
+    let result = "x".repeat(100_000);
+    bed.keep(1, "first", &result);
+    bed.backlog_limit = 100_000;
+    bed.keep(1, "second", &result);
+    assert!(error_of(bed.keep(1, "third", &result)).contains("backlog_limit"));
+    assert_eq!(bed.step_names(1), ["first", "second"]);
+}
+
+#[test]
 fn job_with_large_steps_can_wait_beyond_the_memory_share() {
     let mut bed = running(job(1));
     bed.keep(1, "large", &"x".repeat(200_000));
