@@ -24,7 +24,8 @@ impl Api {
         self.check_budget(owner, jobs, self.raft().memory().backlog_limit)
     }
 
-    fn check_budget(&self, owner: &TenantView, jobs: &[JobSpec], backlog_limit: u64) -> Result<(), Error> {
+    /// Like [`Api::check_memory_budget`], with the given backlog limit; 0 leaves that check to `apply`.
+    pub(crate) fn check_budget(&self, owner: &TenantView, jobs: &[JobSpec], backlog_limit: u64) -> Result<(), Error> {
         let limit = self.raft().memory().limit;
         let admitted = self.raft().read(|core| {
             let wanted = jobs.iter().map(|spec| core.memory_needed(owner.id, spec)).sum();

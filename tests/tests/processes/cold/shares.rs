@@ -1,10 +1,13 @@
 //! Tests that tenants share `backlog_limit`.
 
-use muster_client::{Enqueue, RawJob};
+use std::time::Duration;
+
+use muster_client::{Client, Enqueue, OrderingPolicy, RawJob, Workflow};
 use muster_proto::v1;
 use muster_proto::v1::job_service_client::JobServiceClient;
 use muster_proto::v1::worker_service_client::WorkerServiceClient;
-use muster_tests::{Cluster, RawWorker};
+use muster_tests::{Cluster, RawWorker, call_json};
+use serde_json::json;
 use tonic::Code;
 use tonic_types::StatusExt;
 
@@ -90,4 +93,33 @@ async fn tenant_at_its_backlog_share_does_not_stop_another_tenant() {
         cluster.muster(&format!("job get {} -o json", parent.id)).await.json()["state"],
         "succeeded"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn full_backlog_accepts_the_workflow_retry_that_unblocks_it() {
+    let cluster = Cluster::start_with(&format!("{EVICT_ALL}[raft]\nbacklog_limit = \"{LIMIT}B\"\n")).await;
+    let (client, address) = (cluster.client().await, cluster.address(cluster.leader().await));
+    let (job, in_order) = (
+        RawJob::new("mail", vec![b'1'; PAYLOAD]),
+        Enqueue::new().ordered("account", OrderingPolicy::Strict),
+    );
+    let workflow = Workflow::new("statement")
+        .raw("send", job.clone(), in_order.clone())
+        .unwrap();
+    let workflow = client.run_workflow(workflow).await.unwrap().id;
+    let mut worker = RawWorker::open(&address, "default", "mail", LONG).await;
+    worker.credit(1).await;
+    let step = worker.job(LONG).await;
+    let failed = json!({ "jobId": step.id, "fence": step.fence.to_string(), "failed": { "notRetryable": true } });
+    call_json(&address, "WorkerService/ReportAttempt", json!({ "report": failed })).await;
+
+    let impatient = Client::builder().addresses([&address]).deadline(Duration::from_secs(2));
+    let impatient = impatient.connect_lazy().unwrap();
+    let rejected = loop {
+        if let Err(error) = impatient.enqueue_raw(job.clone(), in_order.clone()).await {
+            break error;
+        }
+    };
+    assert!(rejected.to_string().contains("backlog_limit"), "{rejected}");
+    assert_eq!(client.retry_workflow(workflow).await.unwrap(), 1);
 }

@@ -86,7 +86,8 @@ impl Api {
         for spec in &mut retry.jobs {
             self.settle_children(owner.id, spec, caller.deadline).await?;
         }
-        self.check_memory_budget(&owner, &retry.jobs)?;
+        // A retry that unblocks an ordering key may exceed the backlog limit.
+        self.check_budget(&owner, &retry.jobs, 0)?;
         for spec in &mut retry.jobs {
             if let Some(before) = spec.blob().map(|blob| blob.job)
                 && !self.copy_payload(spec, caller.deadline).await?
