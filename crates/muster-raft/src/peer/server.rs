@@ -422,13 +422,18 @@ impl Peer for PeerServer {
             .ok_or_else(|| Status::invalid_argument("the snapshot has no header"))?;
         let (running, from) = self.admit(head.header)?;
         let failed = |err: muster_store::Error| Status::internal(err.to_string());
-        // The bytes already received need no additional space, but unpacking the snapshot makes a second copy.
-        let missing = head.bytes.saturating_sub(head.offset);
-        reject_if_disk_full(self.node, self.store.room_for(missing.saturating_add(head.bytes)))?;
         let _receiving = self.lock_receiving()?;
+        let path = self.store.state().receiving_path(from, head.id).map_err(failed)?;
+        // Unpacking makes a second copy. An interrupted attempt may already have stored a part of the first, or both.
+        let unpacked = if self.store.state().is_prepared(&path) {
+            0
+        } else {
+            head.bytes
+        };
+        let missing = head.bytes.saturating_sub(head.offset);
+        reject_if_disk_full(self.node, self.store.room_for(missing.saturating_add(unpacked)))?;
         self.contact.touch();
         failpoint!("peer.snapshot.received", stopped);
-        let path = self.store.state().receiving_path(from, head.id).map_err(failed)?;
         let bytes = transfer::receive(parts, &path, head.offset, first).await?;
         if bytes != head.bytes {
             return Err(Status::data_loss(format!(

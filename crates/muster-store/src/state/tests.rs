@@ -296,6 +296,23 @@ fn snapshot_transfers_state_and_history() {
 }
 
 #[test]
+fn uninstalled_snapshot_is_retained_for_a_retry_and_deleted_for_another_snapshot() {
+    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (store, target) = (open(from.path()), open(to.path()));
+    store.write(with_rows(60)).unwrap();
+    let pinned = store.pin_snapshot().unwrap();
+    let path = target.receiving_path(1, pinned.id).unwrap();
+    std::fs::write(&path, packed(&pinned)).unwrap();
+    assert!(!target.is_prepared(&path));
+    target.prepare_snapshot(&path).unwrap();
+    assert!(target.is_prepared(&target.receiving_path(1, pinned.id).unwrap()));
+    assert!(to.path().join("state-2").exists());
+
+    target.receiving_path(2, pinned.id).unwrap();
+    assert!(!path.exists() && !to.path().join("state-2").exists());
+}
+
+#[test]
 fn retained_snapshot_is_reused_while_recent_enough() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());

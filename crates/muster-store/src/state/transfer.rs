@@ -66,9 +66,21 @@ impl StateStore {
     /// [`StateStore::install_snapshot`].
     ///
     /// An interrupted transfer resumes at the end of this file, even after a restart. The file is deleted when another
-    /// snapshot is received, or when no data has arrived for ten minutes.
+    /// snapshot is received, together with its unpacked copy, or when no data has arrived for ten minutes.
     pub fn receiving_path(&self, from: u64, id: u64) -> Result<PathBuf> {
-        self.shared.snapshots.lock().receiving(from, id)
+        let path = self.shared.snapshots.lock().receiving(from, id)?;
+        if let Some(mut prepared) = self.shared.prepared.try_lock()
+            && let Some(unused) = prepared.take_if(|prepared| prepared.from != path)
+        {
+            unused.state.retire();
+        }
+        Ok(path)
+    }
+
+    /// Returns whether this received snapshot has been unpacked and verified, and is waiting to be installed.
+    pub fn is_prepared(&self, path: &Path) -> bool {
+        let prepared = self.shared.prepared.try_lock();
+        prepared.is_some_and(|prepared| prepared.as_ref().is_some_and(|prepared| prepared.from == path))
     }
 
     /// Unpacks a received snapshot alongside the current state, and verifies every checksum and record. A corrupt
