@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt};
@@ -19,6 +20,9 @@ use tonic::Status;
 const PART_BYTES: usize = 1 << 20;
 /// The number of snapshot parts that are read from disk before the network has taken them.
 const PARTS_AHEAD: usize = 4;
+/// The number of skipped bytes after which a resumed transfer sends an empty part. Reading the start of a large snapshot
+/// takes minutes, and the receiver deletes a partial file that is not in use.
+const SKIPPED_BYTES_PER_PART: u64 = 64 << 20;
 
 /// Streams the packed snapshot as messages, starting at `head.offset`. After a read error, the stream ends early, which
 /// the receiver detects from the missing last part.
@@ -74,7 +78,12 @@ impl PartWriter {
 impl Write for PartWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let skipped = bytes.len().min(usize::try_from(self.skip).unwrap_or(usize::MAX));
+        let before = self.skip;
         self.skip -= skipped as u64;
+        if skipped > 0 && (self.head.is_some() || before / SKIPPED_BYTES_PER_PART != self.skip / SKIPPED_BYTES_PER_PART)
+        {
+            self.send(false)?;
+        }
         let room = PART_BYTES - self.buffer.len();
         let taken = room.min(bytes.len() - skipped);
         self.buffer.extend_from_slice(&bytes[skipped..skipped + taken]);
@@ -134,7 +143,11 @@ where
 }
 
 /// Writes and flushes a whole part of a snapshot, because an incomplete write would shift all later data.
+/// An empty part only marks the file as being in use.
 async fn append(file: &mut tokio::fs::File, data: &Bytes) -> io::Result<()> {
+    if data.is_empty() {
+        return file.try_clone().await?.into_std().await.set_modified(SystemTime::now());
+    }
     file.write_all(data).await?;
     file.flush().await
 }
@@ -173,6 +186,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn resumed_transfer_marks_the_file_as_in_use_before_it_has_skipped_the_received_bytes() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(StoreOptions::new(dir.path().join("data"))).unwrap();
+        let (path, offset) = (dir.path().join("received"), 2 * PART_BYTES as u64);
+        let file = std::fs::File::create(&path).unwrap();
+        file.set_len(offset).unwrap();
+        file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        let first = parts(pinned(&store), head(offset)).next().await.unwrap();
+        assert!(first.head.is_some() && first.data.is_empty());
+        receive(futures::stream::empty(), &path, offset, first)
+            .await
+            .unwrap_err();
+        assert!(file.metadata().unwrap().modified().unwrap() > SystemTime::UNIX_EPOCH);
+    }
+
+    #[tokio::test]
     async fn interrupted_transfer_resumes_at_received_offset() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(StoreOptions::new(dir.path().join("data"))).unwrap();
@@ -180,7 +209,7 @@ mod tests {
         let mut whole = Vec::new();
         snapshot.pack(&mut whole).unwrap();
         let file = dir.path().join("received");
-        for sent in [2, 1, usize::MAX] {
+        for sent in [2, 2, usize::MAX] {
             let offset = received_bytes(&file).await;
             let mut stream = Box::pin(parts(snapshot.clone(), head(offset)).take(sent).map(Ok));
             let first = stream.next().await.unwrap().unwrap();
