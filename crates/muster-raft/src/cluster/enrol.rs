@@ -18,6 +18,7 @@ use crate::environment::{Connect, connect};
 use crate::error::Error;
 use crate::options::{MemberConfig, RaftOptions};
 use crate::peer::{Channels, Lane, Running};
+use crate::storage::lock_yielding;
 
 /// The timeout of one certificate request to a member.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -158,7 +159,7 @@ pub(crate) struct Terms {
 
 /// Authorises a certificate request and returns the terms of the certificate, or the reason for rejecting the request.
 /// `caller` is the client certificate of the connection.
-pub(crate) fn terms(
+pub(crate) async fn terms(
     running: &Running,
     tls: &Tls,
     caller: Option<&CertificateDer<'_>>,
@@ -166,7 +167,9 @@ pub(crate) fn terms(
 ) -> Result<Terms, String> {
     let node = request.node;
     if !request.secret.is_empty() {
-        let hosts = hosts(running, request).ok_or("the token is unknown, already used or expired")?;
+        let hosts = hosts(running, request)
+            .await
+            .ok_or("the token is unknown, already used or expired")?;
         let holder = Subject::Node { node, hosts };
         return Ok(Terms {
             holder,
@@ -176,7 +179,7 @@ pub(crate) fn terms(
     if tls.caller(caller)? != node {
         return Err("the certificate belongs to another node".to_owned());
     }
-    let state = running.membership.state.lock();
+    let state = lock_yielding(&running.membership.state).await;
     if state.core.node(node).is_none_or(|row| row.state != NodeState::Member) {
         return Err(format!("node {node} is not a member"));
     }
@@ -192,9 +195,9 @@ pub(crate) fn terms(
 
 /// Returns the hosts for a new node's certificate, or `None` if its join token is invalid. Addresses stored with the
 /// token take precedence over those in the request.
-fn hosts(running: &Running, request: &wire::EnrolRequest) -> Option<Vec<String>> {
+async fn hosts(running: &Running, request: &wire::EnrolRequest) -> Option<Vec<String>> {
     let (hash, now) = (hash(&request.secret), running.clock.now());
-    let state = running.membership.state.lock();
+    let state = lock_yielding(&running.membership.state).await;
     let good = |token: &&JoinTokenRow| token.node == request.node && token.hash == hash && token.expires_at > now;
     let token = state.core.join_tokens().find(good)?;
     let said = |known: &str, asked: &str| {

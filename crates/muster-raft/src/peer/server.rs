@@ -537,7 +537,7 @@ impl Peer for PeerServer {
         let Some(tls) = self.tls.clone() else {
             return refused("this member does not use TLS".to_owned());
         };
-        let terms = match enrol::terms(running, &tls, caller.as_ref(), &request) {
+        let terms = match enrol::terms(running, &tls, caller.as_ref(), &request).await {
             Ok(terms) => terms,
             Err(reason) => return refused(reason),
         };
