@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 
+use bytes::Bytes;
 use muster_core::{Core, Row};
 use rocksdb::{IteratorMode, ReadOptions};
 
@@ -31,19 +32,34 @@ pub(super) fn all(state: &Generation) -> Result<Loaded> {
 }
 
 /// Rebuilds the state machine from the checkpointed rows as they are read. `pager` keeps the payloads of a large
-/// backlog out of memory.
+/// backlog out of memory. Without it, the payloads are replaced by zeros, and the state is only fit to be checked.
 pub(super) fn restore(state: &Generation, cold: ColdReader, pager: Option<&Pager>) -> Result<Restored> {
     let cold = Arc::new(cold);
     let Meta { applied, membership } = state.meta()?;
     let core = rows(state, |rows| match pager {
         _ if applied.is_none() => Core::restore_streamed(std::iter::empty(), cold),
         Some(pager) => pager.restore(rows, cold),
-        None => Core::restore_streamed(rows, cold),
+        None => Core::restore_streamed(without_payloads(rows), cold),
     })?;
     Ok(Restored {
         core,
         applied,
         membership,
+    })
+}
+
+/// Replaces each job's payload by a slice of one shared buffer, which has the same length but needs no memory.
+fn without_payloads(rows: impl Iterator<Item = Row>) -> impl Iterator<Item = Row> {
+    let mut zeros = Bytes::new();
+    rows.map(move |mut row| {
+        if let Row::Job(job) = &mut row {
+            let payload = &mut Arc::make_mut(&mut Arc::make_mut(job).spec).payload.data;
+            if zeros.len() < payload.len() {
+                zeros = vec![0; payload.len().next_power_of_two()].into();
+            }
+            *payload = zeros.slice(..payload.len());
+        }
+        row
     })
 }
 
