@@ -145,6 +145,10 @@ pub(super) fn cold_options(family: ColdFamily, cache: &Cache) -> Result<Options>
     options.set_block_based_table_factory(&table);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_level_zero_file_num_compaction_trigger(10);
+    // A flush waits at the first of these limits, and `apply` then waits for the checkpoint. They must allow for the
+    // files that accumulate while another family is being compacted.
+    options.set_level_zero_slowdown_writes_trigger(40);
+    options.set_level_zero_stop_writes_trigger(60);
     options.set_max_bytes_for_level_base(128 << 20);
     options.set_target_file_size_base(16 << 20);
     // Compactions weight deletions by the size of the deleted values, which frees most space during a drain. This frees
