@@ -57,6 +57,25 @@ fn tenant_at_its_backlog_share_leaves_room_for_others_even_if_its_jobs_grow() {
 }
 
 #[test]
+fn growth_of_other_tenants_counts_once_the_total_approaches_three_times_the_limit() {
+    let mut bed = harness_with([job(1)].into_iter());
+    bed.set_tenant("other", TenantSettings::default());
+    bed.open(1, 1);
+    bed.end(1, with_children((10..30).map(job).collect()));
+    let mut is_rejected = |id, limit| {
+        bed.backlog_limit = limit;
+        let spec = JobSpec {
+            tenant: "other".into(),
+            ..job(id)
+        };
+        is_backlog_full(&bed.one(Command::Enqueue(spec.into())))
+    };
+    let children = 20 * job(1).memory_as_child();
+    assert!(is_rejected(2, children / 3));
+    assert!(!is_rejected(2, children / 2));
+}
+
+#[test]
 fn signals_cannot_grow_a_backlog_beyond_its_limit() {
     let mut bed = harness_with((1..=8).map(job));
     bed.backlog_limit = 10 * job(1).memory();

@@ -190,7 +190,9 @@ impl World<'_> {
         let batch = CommandBatch {
             stamped_at: self.clock(leader),
             commands,
-            memory: self.nodes[leader].core.memory_budget_for_entry(self.memory_budget(), 0),
+            memory: self.nodes[leader]
+                .core
+                .memory_budget_for_entry(self.memory_budget(), self.backlog_limit()),
         };
         let digest = if self.facts.is_some() { digest(&batch) } else { 0 };
         self.log.push(Rc::new(Entry {

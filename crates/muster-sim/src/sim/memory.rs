@@ -1,4 +1,4 @@
-//! The memory limit of simulated nodes.
+//! The memory and backlog limits of simulated nodes.
 
 use crate::sim::world::World;
 
@@ -6,11 +6,26 @@ use crate::sim::world::World;
 const BUDGET: u64 = 100_000;
 /// The simulated `memory_limit`. As on a real node, live jobs get four fifths of it.
 const LIMIT: u64 = BUDGET / 4 * 5;
+/// The simulated `backlog_limit`. It is lower than `BUDGET`, because only jobs count towards it.
+const BACKLOG_LIMIT: u64 = 30_000;
 
 impl World<'_> {
-    /// Returns the memory available to live jobs, or 0 in the four fifths of all runs that have no limit.
+    /// Returns the memory available to live jobs, or 0 if the run has no memory limit.
     pub(super) fn memory_budget(&self) -> u64 {
-        if self.options.limits_memory() { BUDGET } else { 0 }
+        if self.options.limits_memory() && self.backlog_limit() == 0 {
+            BUDGET
+        } else {
+            0
+        }
+    }
+
+    /// Returns the backlog limit, or 0 if there is none. It replaces the memory limit in half of the limited runs.
+    pub(super) fn backlog_limit(&self) -> u64 {
+        if self.options.limits_memory() && self.options.seed.is_multiple_of(2) {
+            BACKLOG_LIMIT
+        } else {
+            0
+        }
     }
 
     /// Fails the simulator run if a node's state exceeds the memory limit.

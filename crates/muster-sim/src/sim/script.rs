@@ -34,8 +34,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// Returns whether the simulated nodes have a memory limit in this run, which is the case for about one seed in
-    /// five.
+    /// Returns whether the simulated nodes have a memory or backlog limit in this run, which is the case for about one
+    /// seed in five.
     pub(crate) fn limits_memory(&self) -> bool {
         self.seed % 5 == 3 && self.mode != Mode::Ticks
     }
