@@ -104,7 +104,7 @@ impl Queue {
         Ok(())
     }
 
-    fn fail(&self, context: &Context) -> Result<(), JobError> {
+    fn fail(&self, context: &Context) -> JobError {
         self.failed
             .fetch_add((context.attempt() == 1).into(), Ordering::Relaxed);
         let frame = |depth| {
@@ -114,10 +114,10 @@ impl Queue {
             )
         };
         let trace: Vec<String> = (10..42).map(frame).collect();
-        Err(JobError::retry_after(DELAY, "the service is unavailable").with_details(trace.concat()))
+        JobError::retry_after(DELAY, "the service is unavailable").with_details(trace.concat())
     }
 
-    fn succeed(&self, payload: &RawPayload, context: &Context) -> Result<(), JobError> {
+    fn succeed(&self, payload: &RawPayload, context: &Context) {
         let number = payload
             .data
             .first_chunk()
@@ -132,7 +132,6 @@ impl Queue {
             );
         }
         self.succeeded.fetch_add(1, Ordering::Relaxed);
-        Ok(())
     }
 
     fn count(&self, outcome: Outcome) -> u64 {
@@ -146,11 +145,13 @@ impl Queue {
     pub async fn work(self: Arc<Self>, client: Client, outcome: Outcome, jobs: u64) -> Result<()> {
         let queue = Arc::clone(&self);
         let handler = move |payload, context| {
-            let result = match outcome {
-                Outcome::Failure => queue.fail(&context),
-                Outcome::Success => queue.succeed(&payload, &context),
-            };
-            std::future::ready(result.map(|()| Default::default()))
+            std::future::ready(match outcome {
+                Outcome::Failure => Err(queue.fail(&context)),
+                Outcome::Success => {
+                    queue.succeed(&payload, &context);
+                    Ok(Default::default())
+                }
+            })
         };
         let worker = Worker::builder(&client)
             .queue(&self.name)
