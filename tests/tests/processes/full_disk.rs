@@ -134,6 +134,15 @@ async fn majority_with_full_disks_rejects_writes_serves_reads_and_recovers() {
             fixture.fill(&[*id]);
             fixture.wait_for_disk_state(*id, "out").await;
         }
+        // A leader reports its full disk just before it starts to reject commands.
+        eventually("the leader rejects all commands", LONG, || async {
+            let metrics = fixture.cluster.metrics(leader).await?;
+            metrics
+                .lines()
+                .any(|line| line == "muster_disk_refusing 2")
+                .then_some(())
+        })
+        .await;
         let rejection = eventually("an enqueue is rejected with DISK_FULL", LONG, || async {
             match enqueue(&client, Duration::from_millis(300)).await {
                 Ok(id) => panic!("{id} was accepted although the disks of {full:?} are full"),
