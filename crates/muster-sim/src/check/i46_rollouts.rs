@@ -12,6 +12,8 @@ struct Rollout<'f> {
     build: &'f str,
     is_active: bool,
     promoted: Option<&'f str>,
+    /// The build that was promoted when `build` started. It is promoted again if `build` is rolled back.
+    previous: Option<&'f str>,
     rolled_back: BTreeSet<&'f str>,
 }
 
@@ -22,6 +24,9 @@ impl<'f> Rollout<'f> {
         if self.is_active && self.build != build {
             self.roll_back();
         }
+        if self.build != build {
+            self.previous = self.promoted.filter(|promoted| *promoted != build);
+        }
         let was_rolled_back = self.rolled_back.remove(build);
         self.is_active |= was_rolled_back || self.promoted != Some(build);
         self.build = build;
@@ -30,6 +35,7 @@ impl<'f> Rollout<'f> {
     fn roll_back(&mut self) {
         self.rolled_back.insert(self.build);
         self.is_active = false;
+        self.promoted = self.previous;
     }
 }
 
@@ -148,5 +154,13 @@ mod tests {
                 starts_after(history, &[RolloutChange::RolledBack, next.clone()]);
             });
         }
+    }
+
+    #[test]
+    fn rolling_back_a_promoted_build_makes_the_previous_one_stable_again() {
+        use RolloutChange::{Promoted, RolledBack, Started};
+        let start = |build: &str| Started(build.into());
+        let changes = [Promoted, start("v3"), Promoted, RolledBack, start("v2"), start("v4")];
+        accept(super::check, &|history| starts_after(history, &changes));
     }
 }
