@@ -46,8 +46,8 @@ use crate::protocol::query::Acceptance;
 
 /// The memory of the summary of a lane that has cold jobs, in bytes.
 const COLD_LANE_MEMORY: u64 = 448;
-/// The total size of jobs at which a tick, a purge or a batch cancellation pauses until the next log entry, because
-/// the jobs may have to be read from the disk.
+/// The total size of jobs at which a tick, a purge, a batch cancellation or the assignment of large jobs pauses until
+/// the next log entry, because the jobs may have to be read from the disk.
 pub(crate) const LOAD_BYTES_MAX: u64 = 8 << 20;
 
 /// The in-memory state through which the core finds and counts its cold jobs.

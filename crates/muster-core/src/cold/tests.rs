@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::twins::Twin;
 use super::*;
-use crate::testing::{Harness, failed, job, strict, unique, with_keys};
+use crate::testing::{Harness, failed, hello, job, strict, unique, with_keys};
 use crate::*;
 
 const TENANT: TenantId = TenantId(1);
@@ -193,6 +193,31 @@ fn tick_and_purge_are_bounded_in_bytes() {
             assert_eq!(core.live().total(), 600 - per_entry, "{command:?}");
         }
     }
+}
+
+#[test]
+fn leases_of_large_jobs_are_bounded_in_bytes_without_delaying_other_workers() {
+    static PAYLOAD: [u8; 1 << 20] = [0; 1 << 20];
+    let large = |id| {
+        let mut spec = job(id);
+        spec.payload.data = Bytes::from_static(&PAYLOAD);
+        spec
+    };
+    let small = |id| JobSpec {
+        kind: "small".into(),
+        ..job(id)
+    };
+    let mut bed = Harness::new();
+    bed.open(1, 16);
+    let mut other = hello(2, bed.index);
+    other.class.kinds[0].kind = "small".into();
+    bed.one(Command::OpenSession(Box::new(other)));
+    bed.report(2, vec![], 16);
+
+    bed.one(enqueue((1..=12).map(large).chain((101..=116).map(small))));
+    assert_eq!(bed.core.live().running, 8 + 16);
+    assert_eq!(bed.tick(), 0);
+    assert_eq!(bed.core.live().running, 12 + 16);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::fair::slot_time;
 use super::lane::LaneState;
+use crate::cold::LOAD_BYTES_MAX;
 use crate::collections::refs::{ClassRef, JobRef, LaneRef, SessionRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::JobState;
@@ -20,6 +21,9 @@ use crate::tenants::limit::LimitLevel;
 /// The maximum number of leases granted in one log entry. If more jobs could start, the leader's next `Tick` command is
 /// due immediately.
 pub(crate) const GRANTS_MAX: u32 = 10_000;
+/// The size above which a job counts towards the bytes that one log entry may lease. The next checkpoint holds several
+/// copies of each leased job.
+const LARGE_JOB: u64 = 4 << 10;
 
 impl Core {
     /// Leases available jobs to worker sessions, one job at a time. Takes the classes (groups of equivalent sessions)
@@ -28,7 +32,7 @@ impl Core {
         self.mark_for_rollouts();
         loop {
             self.recheck_gathers();
-            if self.dispatch.pending.is_empty() || self.entry.granted >= GRANTS_MAX {
+            if self.dispatch.pending.is_empty() || self.entry.granted >= GRANTS_MAX || self.has_leased_enough_bytes() {
                 return;
             }
             let mut hot = std::mem::take(&mut self.dispatch.pending);
@@ -36,14 +40,25 @@ impl Core {
             hot.sort_by(|a, b| self.dispatch.classes[*a].what.cmp(&self.dispatch.classes[*b].what));
             let mut waiting = hot.clone();
             while !waiting.is_empty() && self.entry.granted < GRANTS_MAX {
-                waiting.retain(|class| self.entry.granted >= GRANTS_MAX || self.grant_one(*class));
+                waiting.retain(|class| self.entry.granted >= GRANTS_MAX || self.take_turn(*class));
             }
             for class in hot {
                 self.dispatch.classes[class].pending = false;
-                // The class can still have work only if the entry has reached `GRANTS_MAX`.
+                // The class can still have work only if the entry has reached one of its limits.
                 self.mark_pending(class);
             }
         }
+    }
+
+    fn has_leased_enough_bytes(&self) -> bool {
+        self.entry.large_leased_bytes > LOAD_BYTES_MAX
+    }
+
+    /// Starts one job on a class of workers, and returns whether the class gets another turn in this entry. The limit
+    /// on bytes stops a class only after a large job of its own, so that no class can use up the turns of the others.
+    fn take_turn(&mut self, class: ClassRef) -> bool {
+        let before = self.entry.large_leased_bytes;
+        self.grant_one(class) && (self.entry.large_leased_bytes == before || !self.has_leased_enough_bytes())
     }
 
     /// Starts one job on a class of workers: leases a job of the tenant whose turn it is to the session with the most
@@ -206,6 +221,8 @@ impl Core {
             position: self.entry.granted,
         };
         self.entry.granted += 1;
+        let size = self.load_size(&self.jobs[number]);
+        self.entry.large_leased_bytes += if size > LARGE_JOB { size } else { 0 };
         let charged = slot_time(self.estimate(tenant, kind), slots);
         let guaranteed = self.charge(tenant, line, self.dispatch.classes[class].fleet, slots, charged);
         self.tenants[tenant].row.totals.started += 1;
