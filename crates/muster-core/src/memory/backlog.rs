@@ -239,7 +239,7 @@ impl Core {
         Some(budget)
     }
 
-    /// Runs the admission `check` for the children of a finishing job under `budget_for_progress`.
+    /// Runs the admission `check` for the children of a running job under `budget_for_progress`.
     pub(crate) fn as_growth_of<T>(&mut self, parent: JobRef, check: impl FnOnce(&mut Self) -> T) -> T {
         let budget = self.entry.memory;
         self.entry.memory = self.budget_for_progress(parent);

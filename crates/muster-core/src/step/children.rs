@@ -96,7 +96,13 @@ impl Core {
             }
             check_options(child)?;
         }
-        match self.first_refusal(children, None) {
+        // Like the children of a finishing job, detached children do not wait for space while their parent holds it.
+        let refusal = if children.iter().all(|child| child.owning_parent().is_none()) {
+            self.as_growth_of(parent, |core| core.first_refusal(children, None))
+        } else {
+            self.first_refusal(children, None)
+        };
+        match refusal {
             None => Ok(()),
             Some((_, refusal)) if children.len() == 1 && self.may_exceed_quota(parent, &refusal) => {
                 self.check_enqueue_rate(self.tenant_of_job(parent))

@@ -136,6 +136,26 @@ fn chain_of_detached_children_exceeds_the_quota_only_to_the_maximum_depth() {
 }
 
 #[test]
+fn detached_children_may_exceed_the_backlog_share_up_to_twice_the_limit() {
+    let mut bed = running(job(1));
+    bed.backlog_limit = 10 * job(1).memory();
+    let unserved = |id| JobSpec {
+        kind: "unserved".into(),
+        ..job(id)
+    };
+    (2..=7).for_each(|id| bed.enqueue(unserved(id)));
+    let mut starts = |id: u128| {
+        matches!(
+            bed.start(1, &format!("child-{id}"), unserved(id), true),
+            Reply::Steps(_)
+        )
+    };
+    assert!((10..14).all(&mut starts));
+    assert!(!(14..30).all(starts));
+    assert!(bed.core.backlog_bytes() >= 2 * bed.backlog_limit);
+}
+
+#[test]
 fn child_beyond_the_quota_is_still_subject_to_the_enqueue_rate() {
     let mut bed = Harness::new();
     let (count, period, burst) = (1, 60_000, 1);
