@@ -48,9 +48,12 @@ def enqueue_each(connection: Connection, specs: Sequence[pb.JobSpec]) -> Op[list
     return results
 
 
-def enqueue_atomically(connection: Connection, specs: Sequence[pb.JobSpec]) -> Op[list[pb.Enqueued]]:
+def enqueue_atomically(
+    connection: Connection, specs: Sequence[pb.JobSpec], final: tuple[str, ...] = ()
+) -> Op[list[pb.Enqueued]]:
+    """Enqueues all jobs or none. An error with one of the reasons in `final` is not retried."""
     check_size("jobs", len(specs), sum(spec.ByteSize() for spec in specs))
-    results = yield from _enqueue_chunk(connection, specs, atomic=True)
+    results = yield from _enqueue_chunk(connection, specs, atomic=True, final=final)
     errors = [result for result in results if isinstance(result, ClusterError)]
     if errors:
         raise errors[0]
@@ -82,7 +85,7 @@ def _failure(result: pb.EnqueueResult) -> Failure:
 
 
 def _enqueue_chunk(
-    connection: Connection, specs: Sequence[pb.JobSpec], atomic: bool
+    connection: Connection, specs: Sequence[pb.JobSpec], atomic: bool, final: tuple[str, ...] = ()
 ) -> Op[list[pb.Enqueued | ClusterError]]:
     deadline = time.monotonic() + connection.config.timeout
     results: dict[int, pb.Enqueued | ClusterError] = {}
@@ -92,7 +95,9 @@ def _enqueue_chunk(
     while pending:
         request = pb.EnqueueManyRequest(jobs=[specs[at] for at in pending], all_or_nothing=atomic)
         try:
-            response, maybe_done = yield from connection.call_until(deadline, request, pb.EnqueueManyResponse)
+            response, maybe_done = yield from connection.call_until(
+                deadline, request, pb.EnqueueManyResponse, final=final
+            )
         except ClusterError as error:
             failure = Failure(
                 Verdict.REJECTED, error.code, error.reason, error.message, True, error.field, error.retry_after
@@ -117,7 +122,7 @@ def _enqueue_chunk(
             if failure.verdict is Verdict.UNANSWERED:
                 uncertain.add(at)
             wait = backoff(rounds, 0.02, 0.5) if failure.retry_after is None else failure.retry_after
-            if failure.verdict is Verdict.REJECTED or time.monotonic() + wait >= deadline:
+            if failure.verdict is Verdict.REJECTED or failure.reason in final or time.monotonic() + wait >= deadline:
                 results[at] = _error(specs[at if cause is None else pending[cause]], failure, at in uncertain)
             else:
                 retry.append(at)

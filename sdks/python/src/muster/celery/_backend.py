@@ -164,7 +164,7 @@ class Backend(BaseBackend):
     def _write(self, key: str, state: str, data: bytes = b"") -> None:
         content_type = None if self.compression else self.content_type
         record = _records.new_record(str(key), data, content_type, state=check.truncate(str(state), 128))
-        _records.write(self._config, record)
+        _records.write(self._config, record, essential=state in states.READY_STATES)
 
     def _latest(self, key: str, in_states: list[Any] = _FINISHED) -> list[JobInfo]:
         """Returns the latest jobs and records with this correlation id, newest first."""

@@ -72,6 +72,7 @@ def decode(payload: jobs_pb2.Payload, codec: Codec, redelivered: bool = False, *
 def from_job(job: pb.LeasedJob, codec: Codec) -> dict[str, Any]:
     attempt = {"id": job.id, "fence": job.fence, "tenant": job.tenant, "kind": job.kind}
     attempt.update(lost=False, checked_at=time.monotonic())
+    attempt["children"] = {step.name: step.child_id for step in job.timeline if step.child_id}
     # A requeued attempt does not count, so it leaves a checkpoint instead.
     redelivered = job.attempt > 1 or bool(job.checkpoint)
     message = decode(job.payload, codec, redelivered, delivery_tag=job.fence, **{ATTEMPT: attempt})

@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 log = logging.getLogger("muster")
 
-_LIMITS = ("QUOTA_EXCEEDED", "MEMORY_FULL", "BACKLOG_FULL")
+LIMITS = ("QUOTA_EXCEEDED", "MEMORY_FULL", "BACKLOG_FULL")
 _PAUSE_SECONDS = 0.5
 
 _handling = contextvars.ContextVar("handling", default=False)
@@ -33,7 +33,7 @@ _handling = contextvars.ContextVar("handling", default=False)
 
 def is_outage(error: ClusterError) -> bool:
     """Whether the error is temporary, and ends even if no task finishes."""
-    if error.reason in _LIMITS:
+    if error.reason in LIMITS:
         return error.facts.get("quota") == "enqueue_rate" and error.retry_after is not None
     return is_transient(error) or error.reason == "TENANT_SUSPENDED"
 
@@ -42,7 +42,7 @@ def is_backlog_full(error: MusterError) -> bool:
     """Whether the error ends only when jobs finish. Workers that wait for that in every slot are deadlocked."""
     if not isinstance(error, ClusterError):
         return False
-    return error.reason in _LIMITS and error.retry_after is not None and not is_outage(error)
+    return error.reason in LIMITS and error.retry_after is not None and not is_outage(error)
 
 
 @contextlib.contextmanager

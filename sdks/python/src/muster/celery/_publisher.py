@@ -11,7 +11,7 @@ from celery.exceptions import Reject
 
 from .. import _values as check
 from .._errors import ClusterError, InvalidArgument, OutcomeUnknown
-from . import _continuations, _message
+from . import _continuations, _full_backlog, _message
 from ._attempts import current_request, has_lost_lease
 from ._config import Config
 from ._errors import LeaseLost, TransientError, broker_errors, explain
@@ -55,6 +55,7 @@ def _enqueue(channel: Any, config: Config, message: dict[str, Any], queues: list
     ids = earlier or [check.new_id() for _ in queues]
     jobs = [_message.to_job(message, *each, priority) for each in zip(ids, keys, queues, strict=True)]
     uncertain = earlier is not None
+    must_not_fail = request is not None and _continuations.must_not_fail(request, callback)
 
     def send() -> None:
         nonlocal uncertain
@@ -66,7 +67,10 @@ def _enqueue(channel: Any, config: Config, message: dict[str, Any], queues: list
                 return
             raise Reject(LeaseLost("the task lost its lease"))
         try:
-            config.client.enqueue_many(jobs, atomic=True)
+            if identity or must_not_fail:
+                _full_backlog.enqueue(connection, jobs, essential=True)
+            else:
+                config.client.enqueue_many(jobs, atomic=True)
         except ClusterError as error:
             uncertain |= isinstance(error, OutcomeUnknown)
             # In a conflict, an earlier publish took effect, and differs only in details such as `eta` or a result.
@@ -76,7 +80,7 @@ def _enqueue(channel: Any, config: Config, message: dict[str, Any], queues: list
             _continuations.count_sent(request, identity)
 
     try:
-        outlast_outage(connection, send, request is not None and _continuations.must_not_fail(request, callback))
+        outlast_outage(connection, send, must_not_fail)
     except ClusterError as error:
         if error.reason in _TOO_LARGE:
             raise InvalidArgument("payload", f"task {headers['task']} is too large: {error.message}") from None

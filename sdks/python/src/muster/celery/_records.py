@@ -16,6 +16,7 @@ from .._errors import ClusterError
 from .._ops import arun, run
 from .._options import NewJob, WaitFor
 from .._proto import jobs_pb2 as pb
+from . import _full_backlog
 from ._config import Config
 from ._outages import is_outage, outlast_outage
 
@@ -39,11 +40,12 @@ def new_record(key: str, data: bytes = b"", content_type: str | None = None, **m
     )
 
 
-def write(config: Config, record: NewJob[Any]) -> None:
+def write(config: Config, record: NewJob[Any], essential: bool = False) -> None:
+    """Stores a record. A running task can store an `essential` one even if the backlog is full."""
     connection = config.client._connection
-    handle = outlast_outage(connection, lambda: config.client.enqueue(record))
+    [id] = outlast_outage(connection, lambda: _full_backlog.enqueue(connection, [record], essential))
     with contextlib.suppress(ClusterError):
-        outlast_outage(connection, handle.cancel)
+        outlast_outage(connection, config.client.handle(id).cancel)
 
 
 def is_unavailable(connection: Connection) -> bool:

@@ -1,0 +1,57 @@
+"""Lets a task finish while its tenant's backlog is full.
+
+A task sends its next step and stores a large result before its own job finishes, so a backlog of such tasks could never
+drain. The cluster admits a running job's children beyond the tenant's share, so these jobs become detached children.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from typing import Any
+
+from .. import _producer, _tracing
+from .._connection import Connection
+from .._errors import NotDone
+from .._ops import run
+from .._options import NewJob
+from .._proto import jobs_pb2, workers_pb2
+from ._attempts import attempt_of, current_request
+from ._outages import LIMITS, outlast_outage
+
+_FULL = "BACKLOG_FULL"
+
+
+def enqueue(connection: Connection, jobs: Sequence[NewJob[Any]], essential: bool) -> list[str]:
+    """Enqueues jobs atomically for the running task, and returns their ids.
+
+    If the backlog is full, jobs that are `essential` for the task become its children, and others fail immediately.
+    """
+    attempt = attempt_of(current_request())
+    specs = [connection.prepare(job) for job in jobs]
+    # A child cannot have an idempotency key, so its step has the key as its name.
+    earlier = [attempt["children"].get(spec.idempotency_key) for spec in specs] if attempt else []
+    if earlier and all(earlier):
+        return earlier
+    with _tracing.send(specs):
+        try:
+            enqueued = run(_producer.enqueue_atomically(connection, specs, final=(_FULL,) if attempt else ()))
+            return [job.id for job in enqueued]
+        except NotDone as error:
+            if not (attempt and essential and error.reason == _FULL):
+                raise
+            try:
+                return outlast_outage(connection, lambda: _start_children(connection, attempt, specs))
+            except NotDone:
+                raise error from None
+
+
+def _start_children(connection: Connection, attempt: dict[str, Any], specs: Sequence[jobs_pb2.JobSpec]) -> list[str]:
+    request = workers_pb2.OpenStepsRequest(job_id=attempt["id"], fence=attempt["fence"])
+    for spec in specs:
+        step = request.steps.add(name=spec.idempotency_key or spec.id, child={"job": spec, "detach": True})
+        for field in ("id", "idempotency_key", "nonce"):
+            step.child.job.ClearField(field)
+    deadline = time.monotonic() + connection.config.timeout
+    response, _ = run(connection.call_until(deadline, request, workers_pb2.OpenStepsResponse, final=LIMITS))
+    return [step.child_id for step in response.steps[: len(specs)]]
