@@ -4,6 +4,8 @@
 
 #[cfg(test)]
 mod manual;
+#[cfg(test)]
+mod reference;
 
 use std::process::ExitCode;
 
