@@ -144,6 +144,20 @@ require_node() {
   has_node || die "Node.js 20 or later and npm are required"
 }
 
+# Installs the npm dependencies of the package in the current directory if they are missing or out of date.
+install_node_modules() {
+  if [ ! node_modules/.package-lock.json -nt package-lock.json ]; then
+    npm ci --ignore-scripts --no-audit --no-fund
+    touch node_modules/.package-lock.json
+  fi
+}
+
+# Installs Chromium unless a browser that the tests accept is on the PATH.
+require_chromium() {
+  command -v chromium chromium-browser google-chrome >/dev/null || install_optional chromium fonts-dejavu-core
+  command -v chromium chromium-browser google-chrome >/dev/null || die "Chromium is required (Debian: apt-get install chromium)"
+}
+
 # Prints the directory of the PostgreSQL server programs, if version 14 or later is installed.
 find_postgres() {
   local dir on_path

@@ -150,25 +150,107 @@ fn pages_referenced_from_source_exist() {
     assert!(missing.is_empty(), "pages that are not there:\n{}", missing.join("\n"));
 }
 
-/// A code block that follows an HTML comment with a path must equal that file, so that the code that readers copy is
-/// known to work.
+/// The SDK languages, each with the name of its code blocks and the directories of its tested code.
+const LANGUAGES: [(&str, [&str; 2]); 3] = [
+    ("python", ["sdks/python/tests", "sdks/python/examples"]),
+    ("ts", ["sdks/typescript/test", "sdks/typescript/examples"]),
+    ("rust", ["tests/tests/guides", "crates/muster-client/examples"]),
+];
+
+/// The pages whose Python blocks a test of the Python SDK reads and runs.
+const RUN_FROM_THE_PAGE: &[&str] = &[
+    "docs/guides/django.md",
+    "docs/guides/http-workers.md",
+    "docs/start/python.md",
+];
+
+/// Returns the contents of a page's code blocks in one language.
+fn code_blocks<'p>(page: &'p str, language: &str) -> Vec<&'p str> {
+    let blocks = page.split("```").skip(1).step_by(2);
+    blocks
+        .filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'))
+        .collect()
+}
+
+/// Returns whether `source` contains the lines of `excerpt` in a row, at any indentation.
+fn contains_lines(source: &str, excerpt: &str) -> bool {
+    (0..=12).step_by(2).any(|depth| {
+        let lines: Vec<_> = excerpt.lines().map(|line| " ".repeat(depth) + line).collect();
+        source.contains(&format!("\n{}\n", lines.join("\n")))
+    })
+}
+
+/// Each paragraph of an example must be part of a file that tests compile and run, so that it cannot go stale.
 #[test]
-fn manual_code_samples_match_compiled_files() {
+fn examples_are_excerpts_of_tested_code() {
+    let pages = pages();
+    let (mut checked, mut untested) = (0, Vec::new());
+    for (language, folders) in LANGUAGES {
+        let mut paths = Vec::new();
+        for folder in folders {
+            files(folder, &mut paths);
+        }
+        paths.retain(|path| !path.iter().any(|part| part == "dist"));
+        let texts = paths
+            .iter()
+            .filter_map(|path| std::fs::read_to_string(root().join(path)).ok());
+        let sources: Vec<_> = texts.map(|text| format!("\n{text}")).collect();
+        for (page, text) in &pages {
+            if language == "python" && RUN_FROM_THE_PAGE.iter().any(|name| page == Path::new(name)) {
+                continue;
+            }
+            let paragraphs = code_blocks(text, language)
+                .into_iter()
+                .flat_map(|block| block.split("\n\n"));
+            for paragraph in paragraphs.map(|paragraph| paragraph.trim_matches('\n')) {
+                if !sources.iter().any(|source| contains_lines(source, paragraph)) {
+                    untested.push(format!(
+                        "{} shows code that is not in {folders:?}:\n{paragraph}",
+                        page.display()
+                    ));
+                }
+                checked += 1;
+            }
+        }
+    }
+    assert!(checked > 100, "only {checked} paragraphs were found");
+    assert!(untested.is_empty(), "{}", untested.join("\n\n"));
+}
+
+#[test]
+fn guides_show_every_sdk_language() {
+    // These guides are about other clients, or about features that not every SDK has.
+    let exempt = ["command-workers", "designing-jobs", "django", "http-workers", "outbox"];
+    let mut guides = pages();
+    guides.retain(|page, _| {
+        page.starts_with("docs/guides") && !exempt.iter().any(|name| page.file_stem().unwrap() == *name)
+    });
+    assert!(guides.len() > 20, "only {} guides were found", guides.len());
+    for (page, text) in guides {
+        for (language, _) in LANGUAGES {
+            assert!(
+                !code_blocks(&text, language).is_empty(),
+                "{} has no {language} example",
+                page.display()
+            );
+        }
+    }
+}
+
+/// A code block that follows an HTML comment with a path must equal that file, because readers copy it as a whole.
+#[test]
+fn complete_programs_equal_their_files() {
     let mut found = 0;
     for (page, text) in pages() {
-        for block in text.split("<!-- ").skip(1) {
-            let rust = block.split_once(" -->\n```rust");
-            let Some((file, rest)) = rust.or_else(|| block.split_once(" -->\n```python")) else {
-                continue;
-            };
-            let code = rest
-                .split_once('\n')
-                .and_then(|(_, code)| code.split_once("```\n"))
-                .unwrap()
-                .0;
-            let source = std::fs::read_to_string(root().join(file)).unwrap();
-            assert!(code == source, "{} does not show {file} as it is", page.display());
-            found += 1;
+        for comment in text.split("<!-- ").skip(1) {
+            let (file, rest) = comment.split_once("-->").unwrap();
+            for (language, _) in LANGUAGES {
+                if rest.starts_with(&format!("\n```{language}\n")) {
+                    let source = std::fs::read_to_string(root().join(file.trim())).unwrap();
+                    assert_eq!(code_blocks(rest, language)[0], source, "{}", page.display());
+                    found += 1;
+                }
+            }
         }
     }
     assert!(found > 0, "no page has a program");

@@ -75,6 +75,21 @@ describe("outbox", () => {
     }).finally(child.destroy);
   }
 
+  test("the example in the manual", async (t) => {
+    const sendReceipt = defineJob("receipt.send");
+    const client = await pool.connect();
+    t.after(() => client.release(true));
+    await client.query("CREATE TEMPORARY TABLE orders (id integer)");
+
+    await client.query("BEGIN");
+    await client.query("INSERT INTO orders (id) VALUES (17)");
+    const job = await muster.outbox(client).enqueue(sendReceipt, { order: 17 });
+    await client.query("COMMIT");
+
+    await relay();
+    assert.deepEqual((await job.get()).input, { order: 17 });
+  });
+
   test("a committed job has its options and trace context, and a rolled-back job does not exist", async (t) => {
     const job = defineJob("charge", { queue: "pay", maxAttempts: 3, backoff: { type: "fixed", delay: "1.5s" } });
     void run(

@@ -1,5 +1,6 @@
 """The Django tasks backend, with real workers."""
 
+import ast
 import asyncio
 import os
 import re
@@ -231,7 +232,7 @@ def test_guide(cluster, tmp_path):
     options = {"cwd": tmp_path, "env": environment(**variables), "timeout": TIMEOUT, "text": True}
     subprocess.check_call([sys.executable, "-m", "django", "startproject", "site_", "."], **options)
     page = (TESTS.parents[2] / "docs/guides/django.md").read_text()
-    settings, tasks, enqueue, read = re.findall(r"```python\n(.*?)```", page, re.DOTALL)[:4]
+    settings, tasks, enqueue, read, backend_options, test = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
     with (tmp_path / "site_/settings.py").open("a") as file:
         file.write(settings)
     (tmp_path / "shop").mkdir()
@@ -240,3 +241,9 @@ def test_guide(cluster, tmp_path):
     with WorkerProcess(tmp_path, program=["manage.py", "muster_worker"], **variables):
         shell = [sys.executable, "manage.py", "shell", "--verbosity=0", "-c", enqueue + wait + read]
         assert subprocess.check_output(shell, **options) == "Sent the receipt for order 17\n"
+
+    (tmp_path / "test_shop.py").write_text(f"import django\ndjango.setup()\n{test}")
+    options["env"]["MUSTER_BIN"] = os.environ["MUSTER_BIN"]
+    assert "1 passed" in subprocess.check_output([sys.executable, "-m", "pytest", "-p", "pytest_muster"], **options)
+    # A backend validates its options when it is created.
+    Backend("example", ast.literal_eval(f"{{{backend_options}}}"))

@@ -1,0 +1,105 @@
+// The manual's examples of durable functions.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ChildFailed, defineJob, Muster, Permanent } from "muster-jobs";
+import { testJob, type TestServer, withTestServer } from "muster-jobs/testing";
+
+const review = defineJob<{ expense: number }, string>("expense.review");
+const plan = defineJob<{ city: string }, string[]>("trip.plan");
+const book = defineJob<{ item: string; city: string }, string>("trip.book");
+const cancel = defineJob<{ booking: string }>("trip.cancel");
+const totalWords = defineJob<{ texts: string[] }, number>("text.total");
+const countWords = defineJob<{ text: string }, number>("text.count");
+
+const mailer = { send: async (_text: string) => {} };
+const cancelled: string[] = [];
+const muster = new Muster();
+const worker = muster
+  .worker()
+  .handle(countWords, ({ text }) => text.split(" ").length)
+  .handle(cancel, ({ booking }) => cancelled.push(booking))
+  .handle(book, ({ item, city }) => {
+    if (item === "car" && city === "Atlantis") throw new Permanent("Sold out");
+    return item;
+  });
+
+worker.handle(review, async ({ expense }, job) => {
+  await job.step("ask", () => mailer.send(`Please review ${expense} (job ${job.id})`));
+  const signal = await job.receive<{ by: string }>("decision", { timeout: "3d" });
+  if (!signal) return "not reviewed in time";
+  await job.sleepFor("cooling-off", "1d");
+  return `approved by ${signal.payload.by}`;
+});
+
+worker.handle(plan, async ({ city }, job) => {
+  const bookings: string[] = [];
+  try {
+    for (const item of ["flight", "hotel", "car"]) {
+      bookings.push(await job.call(`book-${item}`, book, { item, city }));
+    }
+  } catch (error) {
+    if (!(error instanceof ChildFailed)) throw error;
+    for (const booking of bookings.toReversed()) {
+      await job.call(`cancel-${booking}`, cancel, { booking });
+    }
+    throw error;
+  }
+  return bookings;
+});
+
+worker.handle(totalWords, async ({ texts }, job) => {
+  const children = texts.map((text, index) =>
+    job.start(`count-${index}`, countWords, { text }),
+  );
+  const counts = await job.gather(children);
+  return counts.reduce((sum, count) => sum + count, 0);
+});
+
+function example(name: string, run: (server: TestServer) => Promise<void>) {
+  const body = (server: TestServer) => {
+    server.redirect(muster);
+    server.work(worker);
+    return run(server);
+  };
+  test(name, withTestServer(body));
+}
+
+example("approval", async (server) => {
+  const decided = await muster.enqueue(review, { expense: 17 });
+  const ignored = await muster.enqueue(review, { expense: 18 });
+  const jobId = decided.id;
+  await server.advance("2d");
+  await muster.job(jobId).signal("decision", { by: "Ada" });
+  await server.advance("1d");
+  assert.equal(await decided.result(), "approved by Ada");
+  assert.equal(await ignored.result(), "not reviewed in time");
+});
+
+example("saga", async () => {
+  assert.deepEqual(await (await muster.enqueue(plan, { city: "Lisbon" })).result(), [
+    "flight",
+    "hotel",
+    "car",
+  ]);
+  assert.equal(
+    (await (await muster.enqueue(plan, { city: "Atlantis" })).wait()).state,
+    "dead",
+  );
+  assert.deepEqual(cancelled, ["hotel", "flight"]);
+});
+
+example("fan-out", async () => {
+  const job = await muster.enqueue(totalWords, {
+    texts: ["jobs can wait", "no worker"],
+  });
+  assert.equal(await job.result(), 5);
+});
+
+test("without a server", async () => {
+  const signals = { decision: [{ by: "Ada" }] };
+  const approved = await testJob(review, worker, { expense: 17 }, { signals });
+  assert.equal(approved.result, "approved by Ada");
+  const ignored = await testJob(review, worker, { expense: 17 });
+  assert.equal(ignored.result, "not reviewed in time");
+});

@@ -1,0 +1,126 @@
+//! Examples of durable functions.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::Result;
+use muster_client::testing::TestContext;
+use muster_client::{Context, JobError, JobState, Signal};
+use serde_json::json;
+
+use crate::{MINUTE, start};
+
+job!(Review { expense: u64 }, "expense.review", String);
+job!(Plan { city: String }, "trip.plan", Vec<String>);
+job!(Book { item: String, city: String }, "trip.book", String);
+job!(Cancel { booking: String }, "trip.cancel", ());
+job!(TotalWords { texts: Vec<String> }, "text.total", usize);
+job!(CountWords { text: String }, "text.count", usize);
+
+#[derive(serde::Deserialize)]
+struct Decision {
+    by: String,
+}
+
+async fn send_mail(_text: String) -> Result<(), JobError> {
+    Ok(())
+}
+
+async fn review(job: Review, ctx: Context) -> Result<String, JobError> {
+    let text = format!("Please review {} (job {})", job.expense, ctx.job_id());
+    ctx.step("ask", || send_mail(text)).await?;
+    let timeout = Some(Duration::from_hours(72));
+    let Some(signal) = ctx.receive("decision", timeout).await? else {
+        return Ok("not reviewed in time".into());
+    };
+    ctx.sleep_for("cooling-off", Duration::from_hours(24)).await?;
+    Ok(format!("approved by {}", signal.json::<Decision>()?.by))
+}
+
+async fn book(job: Book, _: Context) -> Result<String, JobError> {
+    if job.item == "car" && job.city == "Atlantis" {
+        return Err(JobError::permanent("sold out"));
+    }
+    Ok(job.item)
+}
+
+async fn plan(job: Plan, ctx: Context) -> Result<Vec<String>, JobError> {
+    let mut bookings = Vec::new();
+    for item in ["flight", "hotel", "car"] {
+        let book = Book { item: item.into(), city: job.city.clone() };
+        match ctx.call(&format!("book-{item}"), book).await {
+            Ok(booking) => bookings.push(booking),
+            Err(error) if error.step_failure().is_some() => {
+                for booking in bookings.into_iter().rev() {
+                    ctx.call(&format!("cancel-{booking}"), Cancel { booking }).await?;
+                }
+                return Err(error);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(bookings)
+}
+
+async fn total_words(job: TotalWords, ctx: Context) -> Result<usize, JobError> {
+    let mut children = Vec::new();
+    for (index, text) in job.texts.into_iter().enumerate() {
+        let name = format!("count-{index}");
+        children.push(ctx.start(&name, CountWords { text }).await?);
+    }
+    Ok(ctx.gather(&children).await?.iter().sum())
+}
+
+#[tokio::test]
+async fn approval() -> Result<()> {
+    let (server, client) = start(|worker| worker.handler(review)).await?;
+    let decided = client.enqueue(Review { expense: 17 }).await?;
+    let ignored = client.enqueue(Review { expense: 18 }).await?;
+    let job_id = decided.id();
+    server.advance(Duration::from_hours(48)).await?;
+    let signal = Signal::new("decision").json(&json!({ "by": "Ada" }))?;
+    client.signal(job_id, signal).await?;
+    server.advance(Duration::from_hours(24)).await?;
+    assert_eq!(decided.wait(MINUTE).await?, "approved by Ada");
+    assert_eq!(ignored.wait(MINUTE).await?, "not reviewed in time");
+    Ok(())
+}
+
+#[tokio::test]
+async fn saga() -> Result<()> {
+    let cancelled = Arc::new(Mutex::new(Vec::<String>::new()));
+    let cancel = async |job: Cancel, ctx: Context| {
+        ctx.state::<Arc<Mutex<Vec<String>>>>()?.lock().unwrap().push(job.booking);
+        Ok(())
+    };
+    let (_server, client) = start(|worker| {
+        worker.state(Arc::clone(&cancelled)).handler(plan).handler(book).handler(cancel)
+    })
+    .await?;
+    let trip = client.enqueue(Plan { city: "Lisbon".into() }).await?;
+    assert_eq!(trip.wait(MINUTE).await?, ["flight", "hotel", "car"]);
+    let trip = client.enqueue(Plan { city: "Atlantis".into() }).await?;
+    assert_eq!(client.wait(trip.id(), MINUTE).await?.state, JobState::Dead);
+    assert_eq!(*cancelled.lock().unwrap(), ["hotel".to_owned(), "flight".to_owned()]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn fan_out() -> Result<()> {
+    let count = async |job: CountWords, _| Ok(job.text.split(' ').count());
+    let (_server, client) =
+        start(|worker| worker.handler(total_words).handler(count)).await?;
+    let texts = vec!["jobs can wait".into(), "no worker".into()];
+    assert_eq!(client.enqueue(TotalWords { texts }).await?.wait(MINUTE).await?, 5);
+    Ok(())
+}
+
+#[tokio::test]
+async fn without_a_server() {
+    let handler = |ctx| review(Review { expense: 17 }, ctx);
+    let decision = json!({ "by": "Ada" });
+    let mut approved = TestContext::new::<Review>().with_signal("decision", decision);
+    assert_eq!(approved.run(handler).await.unwrap(), "approved by Ada");
+    let mut ignored = TestContext::new::<Review>();
+    assert_eq!(ignored.run(handler).await.unwrap(), "not reviewed in time");
+}
