@@ -1,0 +1,46 @@
+import { slug } from "github-slugger";
+import { defineConfig } from "vitepress";
+import { extendMarkdown } from "../src/markdown";
+import { PROTOS } from "../src/paths";
+import { sidebar } from "../src/sidebar";
+
+export default defineConfig({
+  title: "Muster",
+  description: "The manual of Muster, a replicated cluster for background jobs",
+  base: process.env.MUSTER_MANUAL_BASE ?? "/",
+  srcDir: "pages",
+  outDir: "dist",
+  // Stores the navigation once instead of in every page.
+  metaChunk: true,
+  ignoreDeadLinks: "localhostLinks",
+  markdown: {
+    // The same anchors as in a repository browser.
+    anchor: { slugify: slug },
+    attrs: { disable: true },
+    config: extendMarkdown,
+  },
+  vite: { build: { chunkSizeWarningLimit: 4_000 } },
+  themeConfig: {
+    nav: [
+      { text: "Manual", link: "/docs/" },
+      { text: "Commands", link: "/docs/reference/commands" },
+      { text: "API", link: `/${PROTOS}/files` },
+      { text: "Changelog", link: "/CHANGELOG" },
+    ],
+    sidebar: sidebar(),
+    outline: [2, 3],
+    search: {
+      provider: "local",
+      options: {
+        detailedView: true,
+        miniSearch: {
+          searchOptions: {
+            combineWith: "AND",
+            // Ranks the pages that explain a feature above those that only mention it.
+            boostDocument: (id: string) => (/\/(guides|start|operations|security)\//.test(id) ? 2 : 1),
+          },
+        },
+      },
+    },
+  },
+});
