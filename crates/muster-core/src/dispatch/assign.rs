@@ -30,9 +30,11 @@ impl Core {
     /// in round-robin order, until no class has both a job and free slots for it.
     pub(crate) fn assign(&mut self) {
         self.mark_for_rollouts();
+        // Every call serves each class once, even if an earlier fetch in this entry has reached the limit on bytes.
+        let mut is_paused = false;
         loop {
             self.recheck_gathers();
-            if self.dispatch.pending.is_empty() || self.entry.granted >= GRANTS_MAX || self.has_leased_enough_bytes() {
+            if self.dispatch.pending.is_empty() || self.entry.granted >= GRANTS_MAX || is_paused {
                 return;
             }
             let mut hot = std::mem::take(&mut self.dispatch.pending);
@@ -47,6 +49,7 @@ impl Core {
                 // The class can still have work only if the entry has reached one of its limits.
                 self.mark_pending(class);
             }
+            is_paused = self.has_leased_enough_bytes();
         }
     }
 

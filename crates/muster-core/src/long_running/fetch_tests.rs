@@ -37,6 +37,23 @@ fn fetch_takes_one_entry_and_is_idempotent() {
 }
 
 #[test]
+fn fetch_of_large_jobs_does_not_leave_a_later_fetch_of_the_entry_empty() {
+    static PAYLOAD: [u8; 1 << 20] = [0; 1 << 20];
+    let mut bed = Harness::new();
+    for id in 1..=10 {
+        let mut spec = job(id);
+        spec.payload.data = bytes::Bytes::from_static(&PAYLOAD);
+        bed.enqueue(spec);
+    }
+    let fetches = [1, 2].map(|session| LeaseCommand::Fetch {
+        session: hello(session, bed.index),
+        lease_for: 0,
+    });
+    bed.all(fetches.map(Command::from).into());
+    assert_eq!([1, 2].map(|id| bed.core.assignments(SessionId(id)).len()), [1, 1]);
+}
+
+#[test]
 fn poller_expires_one_minute_after_last_fetch() {
     let mut bed = Harness::new();
     assert!(fetch(&mut bed, 1, 1).is_empty());
