@@ -52,6 +52,14 @@ def test_workflows_retries_and_large_results_finish(cluster, site, tmp_path):
     assert (runs(tmp_path / "runs"), runs(tmp_path / "steps")) == (["return"], ["second", "left", "right"])
 
 
+def test_expired_task_is_revoked(cluster, site):
+    result = site.add.apply_async((1, 2), expires=0.001)
+    exceed_the_share(cluster, site)
+    with site.worker():
+        assert site.handle(result).wait(WAIT["timeout"]).state == "cancelled"
+    assert result.state == "REVOKED"
+
+
 def test_task_that_runs_again_after_space_is_freed_does_not_repeat_its_next_step(cluster, site, tmp_path):
     # With another backend, the job is reported only after the handler has sent the next step and crashed.
     (tmp_path / "results").mkdir()

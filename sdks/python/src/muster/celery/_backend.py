@@ -32,7 +32,7 @@ from ._attempts import attempt_of, current_request, has_lost_lease
 from ._config import Config
 from ._errors import TransientError, explain
 from ._message import VERSION
-from ._outages import is_backlog_full, log, outlast_outage
+from ._outages import is_backlog_full, is_handling_task, log, outlast_outage
 from ._records import RECORD
 from ._results import error_of, state_of
 
@@ -134,7 +134,8 @@ class Backend(BaseBackend):
             else:
                 self._write(task_id, state, data)
         except MusterError as error:
-            if not (is_backlog_full(error) and current_request()):
+            in_worker = current_request() or (is_handling_task() and state != states.SUCCESS)
+            if not (is_backlog_full(error) and in_worker):
                 raise BackendStoreError(explain(error), state=state, task_id=task_id) from error
             if state == states.SUCCESS:
                 raise Reject(TransientError(explain(error))) from error

@@ -53,6 +53,8 @@ def origin_of(request: Any) -> str:
 def pass_origin(request: Any, message: dict[str, Any]) -> None:
     """Gives the origin to a successor. A task can continue after `retry(throw=False)`, so it gets another origin."""
     origin = message["properties"][ORIGIN] = origin_of(request)
+    if _message.REPLAY in request.properties:
+        message["properties"][_message.REPLAY] = request.properties[_message.REPLAY]
     request.properties[ORIGIN] = str(
         uuid.uuid5(uuid.NAMESPACE_OID, origin + request.properties[_message.ATTEMPT]["id"])
     )

@@ -17,9 +17,11 @@ from .._ops import run
 from .._options import NewJob
 from .._proto import jobs_pb2, workers_pb2
 from ._attempts import attempt_of, current_request
-from ._outages import LIMITS, outlast_outage
+from ._outages import LIMITS, is_handling_task, log, outlast_outage
 
 _FULL = "BACKLOG_FULL"
+# With this position, the response contains only the requested steps.
+_LAST = 2**32 - 1
 
 
 def enqueue(connection: Connection, jobs: Sequence[NewJob[Any]], essential: bool) -> list[str]:
@@ -33,25 +35,28 @@ def enqueue(connection: Connection, jobs: Sequence[NewJob[Any]], essential: bool
     earlier = [attempt["children"].get(spec.idempotency_key) for spec in specs] if attempt else []
     if earlier and all(earlier):
         return earlier
+    # A worker that waits for space would only slow down the tasks that free it.
+    final = (_FULL,) if attempt or is_handling_task() else ()
     with _tracing.send(specs):
         try:
-            enqueued = run(_producer.enqueue_atomically(connection, specs, final=(_FULL,) if attempt else ()))
+            enqueued = run(_producer.enqueue_atomically(connection, specs, final))
             return [job.id for job in enqueued]
         except NotDone as error:
             if not (attempt and essential and error.reason == _FULL):
                 raise
             try:
                 return outlast_outage(connection, lambda: _start_children(connection, attempt, specs))
-            except NotDone:
+            except NotDone as cause:
+                log.warning("The backlog is full, and job %s cannot start a child instead: %s", attempt["id"], cause)
                 raise error from None
 
 
 def _start_children(connection: Connection, attempt: dict[str, Any], specs: Sequence[jobs_pb2.JobSpec]) -> list[str]:
-    request = workers_pb2.OpenStepsRequest(job_id=attempt["id"], fence=attempt["fence"])
+    request = workers_pb2.OpenStepsRequest(job_id=attempt["id"], fence=attempt["fence"], after_position=_LAST)
     for spec in specs:
         step = request.steps.add(name=spec.idempotency_key or spec.id, child={"job": spec, "detach": True})
         for field in ("id", "idempotency_key", "nonce"):
             step.child.job.ClearField(field)
     deadline = time.monotonic() + connection.config.timeout
     response, _ = run(connection.call_until(deadline, request, workers_pb2.OpenStepsResponse, final=LIMITS))
-    return [step.child_id for step in response.steps[: len(specs)]]
+    return [step.child_id for step in response.steps]

@@ -26,6 +26,8 @@ VERSION = 5_000
 ATTEMPT = "muster_attempt"
 #: The message property that passes the origin on to a retry or a replacement. See `_continuations`.
 ORIGIN = "muster_origin"
+#: The message property that names the replayed job whose replay the origin belongs to.
+REPLAY = "muster_replay_of"
 
 # An exception is final. Only the loss of a pool process leads to another attempt.
 _ATTEMPTS = 3
@@ -76,9 +78,11 @@ def from_job(job: pb.LeasedJob, codec: Codec) -> dict[str, Any]:
     # A requeued attempt does not count, so it leaves a checkpoint instead.
     redelivered = job.attempt > 1 or bool(job.checkpoint)
     message = decode(job.payload, codec, redelivered, delivery_tag=job.fence, **{ATTEMPT: attempt})
-    if REPLAY_KEY in job.metadata:
-        # A replay's messages are not duplicates of the original job's messages.
+    replay_of = job.metadata.get(REPLAY_KEY)
+    # A replay's messages are not duplicates of the original job's messages. Its children inherit its metadata entry.
+    if replay_of and message["properties"].get(REPLAY) != replay_of:
         message["properties"].pop(ORIGIN, None)
+        message["properties"][REPLAY] = replay_of
     return message
 
 

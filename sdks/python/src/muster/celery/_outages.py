@@ -55,6 +55,10 @@ def handling_task() -> Iterator[None]:
         _handling.reset(token)
 
 
+def is_handling_task() -> bool:
+    return _handling.get()
+
+
 def _must_wait() -> bool:
     requests = (task.request for task in _task_stack.stack)
     in_worker = _handling.get() or any(not (request.called_directly or request.is_eager) for request in requests)
