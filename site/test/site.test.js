@@ -95,7 +95,7 @@ test("a search finds guides, commands and API fields", async (t) => {
 test("the chosen language applies to all examples, other pages and later visits", async (t) => {
   const page = await open(t, "docs/guides/enqueueing.html");
   const shown = async () => {
-    const blocks = await page.locator(".language-tabs span.lang").evaluateAll((labels) => {
+    const blocks = await page.locator(".examples span.lang").evaluateAll((labels) => {
       return labels.filter((label) => label.checkVisibility()).map((label) => label.textContent);
     });
     return [...new Set(blocks)];

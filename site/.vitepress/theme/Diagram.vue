@@ -9,7 +9,7 @@ const svg = ref("");
 
 async function draw(dark: boolean): Promise<void> {
   const { default: mermaid } = await import("mermaid");
-  mermaid.initialize({ startOnLoad: false, theme: dark ? "dark" : "neutral" });
+  mermaid.initialize({ startOnLoad: false, theme: dark ? "dark" : "neutral", gantt: { useWidth: 700 } });
   svg.value = (await mermaid.render(`diagram-${id}-${dark}`, decodeURIComponent(source))).svg;
 }
 

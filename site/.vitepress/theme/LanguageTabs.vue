@@ -25,7 +25,7 @@ async function select(language: string, event: Event): Promise<void> {
 </script>
 
 <template>
-  <div class="language-tabs">
+  <div class="examples">
     <div class="tabs" role="group" aria-label="Language of the examples">
       <button v-for="tab in tabs" :key="tab" type="button" :aria-pressed="tab === shown" @click="select(tab, $event)">
         {{ tab }}
@@ -38,8 +38,10 @@ async function select(language: string, event: Event): Promise<void> {
 </template>
 
 <style scoped>
-.language-tabs {
+.examples {
   margin: 16px 0;
+  border-radius: 8px;
+  background: var(--vp-code-block-bg);
 }
 
 .tabs {
@@ -60,7 +62,7 @@ button[aria-pressed="true"] {
   color: var(--vp-c-text-1);
 }
 
-.language-tabs :deep(div[class*="language-"]) {
-  margin-top: 0;
+.examples :deep(div[class*="language-"]) {
+  margin-block: 0;
 }
 </style>
