@@ -9,14 +9,15 @@ const JSON_TYPES: Record<string, string> = {
   bool: "boolean",
   bytes: "base64 string",
   double: "number",
-  float: "number",
+  string: "string",
   int32: "integer",
   uint32: "integer",
-  int64: "64-bit integer",
-  uint64: "64-bit integer",
-  fixed64: "64-bit integer",
+  sint64: "integer as a string",
+  uint64: "integer as a string",
+  fixed64: "integer as a string",
   "google.protobuf.Duration": "duration",
   "google.protobuf.Timestamp": "timestamp",
+  "google.protobuf.Value": "any JSON",
 };
 
 export const protoFiles = (): string[] => readdirSync(join(ROOT, PROTOS)).toSorted();
@@ -42,7 +43,8 @@ const linkTo = (type: protobuf.ReflectionObject): string => `[${nameOf(type)}]($
 
 function typeOf(field: protobuf.Field): string {
   const declared = field.parent?.lookup(field.type, [protobuf.Type, protobuf.Enum]);
-  const type = declared ? linkTo(declared) : (JSON_TYPES[field.type] ?? field.type);
+  const type = declared ? linkTo(declared) : JSON_TYPES[field.type];
+  if (!type) throw new Error(`${field.fullName} has the type ${field.type}; add it to JSON_TYPES`);
   return field.map ? `map of ${type}` : field.repeated ? `list of ${type}` : type;
 }
 

@@ -50,8 +50,11 @@ fn describe(argument: &Arg) -> String {
             write!(text, " [default: {defaults}]").unwrap();
         }
         let values = argument.get_possible_values();
-        let values = values.iter().filter(|value| !value.is_hide_set());
-        let values = values.map(|value| value.get_name()).collect::<Vec<_>>().join(", ");
+        let values = values.iter().filter(|value| !value.is_hide_set()).map(|value| {
+            let help = value.get_help().map(|help| format!(" ({help})"));
+            format!("`{}`{}", value.get_name(), help.unwrap_or_default())
+        });
+        let values = values.collect::<Vec<_>>().join(", ");
         if !values.is_empty() && !argument.is_hide_possible_values_set() {
             write!(text, " [values: {values}]").unwrap();
         }
@@ -76,6 +79,10 @@ fn write_arguments<'a>(page: &mut String, arguments: impl Iterator<Item = &'a Ar
     }
 }
 
+fn is_global(argument: &Arg) -> bool {
+    argument.get_help_heading() == Some("Global options")
+}
+
 fn write_command(page: &mut String, command: &Command, level: usize) {
     let name = command.get_bin_name().unwrap();
     writeln!(page, "\n{} {name}", "#".repeat(level)).unwrap();
@@ -85,10 +92,7 @@ fn write_command(page: &mut String, command: &Command, level: usize) {
         let usage = usage.lines().next().unwrap().trim_start_matches("Usage: ");
         writeln!(page, "\n`{usage}`").unwrap();
     }
-    write_arguments(
-        page,
-        command.get_arguments().filter(|argument| !argument.is_global_set()),
-    );
+    write_arguments(page, command.get_arguments().filter(|argument| !is_global(argument)));
     for subcommand in subcommands(command) {
         write_command(page, subcommand, 3);
     }
@@ -108,14 +112,12 @@ fn generate() -> String {
         writeln!(page, "| [`{name}`](#muster-{name}) | {summary} |").unwrap();
     }
     page.push_str(
-        "\n## Global options\n\nEvery command that calls a cluster accepts these options after its first word.\n",
+        "\n## Global options\n\nExcept for `bench`, every command that calls a cluster accepts these options.\n",
     );
     let client_command = root.find_subcommand("job").unwrap();
     write_arguments(
         &mut page,
-        client_command
-            .get_arguments()
-            .filter(|argument| argument.is_global_set()),
+        client_command.get_arguments().filter(|argument| is_global(argument)),
     );
     for command in subcommands(&root) {
         write_command(&mut page, command, 2);

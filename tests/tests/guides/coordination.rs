@@ -143,7 +143,8 @@ async fn wait_for_event() -> Result<()> {
 async fn schedule() -> Result<()> {
     let (server, client, ran) = start().await?;
     let nightly = Schedule::typed_cron("nightly", "0 2 * * *", &Report {}, Enqueue::new())?;
-    client.put_schedule(nightly.zone("Europe/Berlin"), false).await?;
+    let dry_run = false;
+    client.put_schedule(nightly.zone("Europe/Berlin"), dry_run).await?;
     server.advance(Duration::from_hours(25)).await?;
     assert_eq!(ran(), ["report.create"; 2]);
     Ok(())

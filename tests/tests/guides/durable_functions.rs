@@ -11,6 +11,7 @@ use serde_json::json;
 use crate::{MINUTE, start};
 
 job!(Review { expense: u64 }, "expense.review", String);
+job!(Hold {}, "order.hold", bool);
 job!(Plan { city: String }, "trip.plan", Vec<String>);
 job!(Book { item: String, city: String }, "trip.book", String);
 job!(Cancel { booking: String }, "trip.cancel", ());
@@ -18,7 +19,7 @@ job!(TotalWords { texts: Vec<String> }, "text.total", usize);
 job!(CountWords { text: String }, "text.count", usize);
 
 #[derive(serde::Deserialize)]
-struct Decision {
+struct Approval {
     by: String,
 }
 
@@ -30,11 +31,18 @@ async fn review(job: Review, ctx: Context) -> Result<String, JobError> {
     let text = format!("Please review {} (job {})", job.expense, ctx.job_id());
     ctx.step("ask", || send_mail(text)).await?;
     let timeout = Some(Duration::from_hours(72));
-    let Some(signal) = ctx.receive("decision", timeout).await? else {
+    let Some(signal) = ctx.receive("approval", timeout).await? else {
         return Ok("not reviewed in time".into());
     };
     ctx.sleep_for("cooling-off", Duration::from_hours(24)).await?;
-    Ok(format!("approved by {}", signal.json::<Decision>()?.by))
+    Ok(format!("approved by {}", signal.json::<Approval>()?.by))
+}
+
+async fn hold(_: Hold, ctx: Context) -> Result<bool, JobError> {
+    let paid = ctx.listen("paid", None).await?;
+    let limit = ctx.timer("limit", Duration::from_hours(1)).await?;
+    let first = ctx.race(&[&paid, &limit]).await?; // An index into this list.
+    Ok(first == 0)
 }
 
 async fn book(job: Book, _: Context) -> Result<String, JobError> {
@@ -78,12 +86,19 @@ async fn approval() -> Result<()> {
     let ignored = client.enqueue(Review { expense: 18 }).await?;
     let job_id = decided.id();
     server.advance(Duration::from_hours(48)).await?;
-    let signal = Signal::new("decision").json(&json!({ "by": "Ada" }))?;
+    let signal = Signal::new("approval").json(&json!({ "by": "Ada" }))?;
     client.signal(job_id, signal).await?;
     server.advance(Duration::from_hours(24)).await?;
     assert_eq!(decided.wait(MINUTE).await?, "approved by Ada");
     assert_eq!(ignored.wait(MINUTE).await?, "not reviewed in time");
     Ok(())
+}
+
+#[tokio::test]
+async fn race() {
+    let handler = |ctx| hold(Hold {}, ctx);
+    assert!(TestContext::new::<Hold>().with_signal("paid", ()).run(handler).await.unwrap());
+    assert!(!TestContext::new::<Hold>().run(handler).await.unwrap());
 }
 
 #[tokio::test]
@@ -118,8 +133,8 @@ async fn fan_out() -> Result<()> {
 #[tokio::test]
 async fn without_a_server() {
     let handler = |ctx| review(Review { expense: 17 }, ctx);
-    let decision = json!({ "by": "Ada" });
-    let mut approved = TestContext::new::<Review>().with_signal("decision", decision);
+    let approval = json!({ "by": "Ada" });
+    let mut approved = TestContext::new::<Review>().with_signal("approval", approval);
     assert_eq!(approved.run(handler).await.unwrap(), "approved by Ada");
     let mut ignored = TestContext::new::<Review>();
     assert_eq!(ignored.run(handler).await.unwrap(), "not reviewed in time");

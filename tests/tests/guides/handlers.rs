@@ -133,7 +133,7 @@ async fn archive_files(job: ArchiveFiles, ctx: Context) -> Result<(), JobError> 
 
 async fn complete_order(job: CompleteOrder, ctx: Context) -> Result<(), JobError> {
     let (payments, mailer) = (ctx.state::<Payments>()?, ctx.state::<Mailer>()?);
-    let key = ctx.job_id();
+    let key = format!("order-{}", job.order);
     let payment = ctx.step("charge", || payments.charge(job.order, key)).await?;
     ctx.step("mail", || mailer.send(payment)).await
 }

@@ -95,7 +95,7 @@ def test_workflow(server, url):
 
 
 def test_event_rule(server):
-    app.set_event_rule("receipt", event="order.paid", kind="receipt.send")
+    app.set_event_rule("receipt", event="order.paid", kind="receipt.send", queue="mail")
     app.publish("order.paid", {"order": 7}, id="payment-17")
     server.drain()
     assert ran == [7]

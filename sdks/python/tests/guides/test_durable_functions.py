@@ -14,11 +14,18 @@ mailer, agency = Mock(), Mock()
 def review(expense: int) -> str:
     job = muster.current()
     job.step("ask", lambda: mailer.send(f"Please review {expense} (job {job.id})"))
-    signal = job.receive("decision", timeout="3d")
+    signal = job.receive("approval", timeout="3d")
     if signal is None:
         return "not reviewed in time"
     job.sleep_for("cooling-off", "1d")
     return f"approved by {signal.json()['by']}"
+
+
+@app.job("order.hold")
+def hold(order: int) -> bool:
+    job = muster.current()
+    first = job.race([job.listen("paid"), job.timer("limit", "1h")])
+    return first.name == "paid"
 
 
 @app.job("trip.book")
@@ -74,10 +81,15 @@ def test_approval(server):
     decided, ignored = review.enqueue(expense=17), review.enqueue(expense=18)
     job_id = decided.id
     server.advance("2d")
-    app.handle(job_id).signal("decision", {"by": "Ada"})
+    app.handle(job_id).signal("approval", {"by": "Ada"})
     server.advance("1d")
     assert decided.get().result == "approved by Ada"
     assert ignored.get().result == "not reviewed in time"
+
+
+def test_race():
+    assert testing.run(app, hold.prepare(order=17), signals={"paid": [{}]}).result
+    assert not testing.run(app, hold.prepare(order=17)).result
 
 
 def test_saga(server):
@@ -93,6 +105,6 @@ def test_fan_out(server):
 def test_without_a_server():
     mailer.send.return_value = None
     job = review.prepare(expense=17)
-    signals = {"decision": [{"by": "Ada"}]}
+    signals = {"approval": [{"by": "Ada"}]}
     assert testing.run(app, job, signals=signals).result == "approved by Ada"
     assert testing.run(app, job).result == "not reviewed in time"

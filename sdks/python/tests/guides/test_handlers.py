@@ -62,7 +62,7 @@ def archive_files(paths: list[str]) -> None:
 @app.job("order.complete")
 def complete_order(order: int) -> None:
     job = muster.current()
-    payment = job.step("charge", lambda: payments.charge(order, key=job.id))
+    payment = job.step("charge", lambda: payments.charge(order, key=f"order-{order}"))
     job.step("mail", lambda: mailer.send(payment))
 
 

@@ -6,6 +6,7 @@ import { ChildFailed, defineJob, Muster, Permanent } from "muster-jobs";
 import { testJob, type TestServer, withTestServer } from "muster-jobs/testing";
 
 const review = defineJob<{ expense: number }, string>("expense.review");
+const hold = defineJob<{ order: number }, boolean>("order.hold");
 const plan = defineJob<{ city: string }, string[]>("trip.plan");
 const book = defineJob<{ item: string; city: string }, string>("trip.book");
 const cancel = defineJob<{ booking: string }>("trip.cancel");
@@ -26,10 +27,15 @@ const worker = muster
 
 worker.handle(review, async ({ expense }, job) => {
   await job.step("ask", () => mailer.send(`Please review ${expense} (job ${job.id})`));
-  const signal = await job.receive<{ by: string }>("decision", { timeout: "3d" });
+  const signal = await job.receive<{ by: string }>("approval", { timeout: "3d" });
   if (!signal) return "not reviewed in time";
   await job.sleepFor("cooling-off", "1d");
   return `approved by ${signal.payload.by}`;
+});
+
+worker.handle(hold, async (_, job) => {
+  const first = await job.race([job.receive("paid"), job.sleepFor("limit", "1h")]);
+  return first.name === "paid";
 });
 
 worker.handle(plan, async ({ city }, job) => {
@@ -70,7 +76,7 @@ example("approval", async (server) => {
   const ignored = await muster.enqueue(review, { expense: 18 });
   const jobId = decided.id;
   await server.advance("2d");
-  await muster.job(jobId).signal("decision", { by: "Ada" });
+  await muster.job(jobId).signal("approval", { by: "Ada" });
   await server.advance("1d");
   assert.equal(await decided.result(), "approved by Ada");
   assert.equal(await ignored.result(), "not reviewed in time");
@@ -96,8 +102,14 @@ example("fan-out", async () => {
   assert.equal(await job.result(), 5);
 });
 
+test("race", async () => {
+  const signals = { paid: [{}] };
+  assert.equal((await testJob(hold, worker, { order: 17 }, { signals })).result, true);
+  assert.equal((await testJob(hold, worker, { order: 17 })).result, false);
+});
+
 test("without a server", async () => {
-  const signals = { decision: [{ by: "Ada" }] };
+  const signals = { approval: [{ by: "Ada" }] };
   const approved = await testJob(review, worker, { expense: 17 }, { signals });
   assert.equal(approved.result, "approved by Ada");
   const ignored = await testJob(review, worker, { expense: 17 });

@@ -87,16 +87,17 @@ worker.handle(syncCustomer, async ({ customer }) => {
 });
 
 worker.handle(archiveFiles, async ({ paths }, job) => {
-  let failed = 0;
+  const failures: unknown[] = [];
   for (const [index, path] of paths.entries()) {
-    await job.step(`file-${index}`, () => storage.archive(path)).catch(() => failed++);
+    const step = job.step(`file-${index}`, () => storage.archive(path));
+    await step.catch((error) => failures.push(error));
   }
-  if (failed > 0) throw new Error(`${failed} of ${paths.length} files failed`);
+  if (failures.length > 0) throw failures[0];
 });
 
 worker.handle(completeOrder, async ({ order }, job) => {
   const payment = await job.step("charge", () =>
-    payments.charge(order, { key: job.id }),
+    payments.charge(order, { key: `order-${order}` }),
   );
   await job.step("mail", () => mailer.send(payment));
 });
