@@ -71,7 +71,7 @@ async fn recorder() -> Result<()> {
 }
 
 #[tokio::test]
-async fn checkout_succeeds() -> anyhow::Result<()> {
+async fn checkout_succeeds() -> Result<(), Box<dyn std::error::Error>> {
     let server = TestServer::start().await?;
     let client = server.client();
     let worker =
