@@ -157,7 +157,7 @@ const LANGUAGES: [(&str, [&str; 2]); 3] = [
     ("rust", ["tests/tests/guides", "crates/muster-client/examples"]),
 ];
 
-/// The pages whose Python blocks a test of the Python SDK reads and runs.
+/// The pages whose blocks a test of an SDK reads and runs.
 const RUN_FROM_THE_PAGE: &[&str] = &[
     "docs/guides/django.md",
     "docs/guides/http-workers.md",
@@ -185,7 +185,8 @@ fn contains_lines(source: &str, excerpt: &str) -> bool {
 fn examples_are_excerpts_of_tested_code() {
     let pages = pages();
     let (mut checked, mut untested) = (0, Vec::new());
-    for (language, folders) in LANGUAGES {
+    let javascript = ("js", LANGUAGES[1].1);
+    for (language, folders) in LANGUAGES.into_iter().chain([javascript]) {
         let mut paths = Vec::new();
         for folder in folders {
             files(folder, &mut paths);
@@ -196,7 +197,7 @@ fn examples_are_excerpts_of_tested_code() {
             .filter_map(|path| std::fs::read_to_string(root().join(path)).ok());
         let sources: Vec<_> = texts.map(|text| format!("\n{text}")).collect();
         for (page, text) in &pages {
-            if language == "python" && RUN_FROM_THE_PAGE.iter().any(|name| page == Path::new(name)) {
+            if RUN_FROM_THE_PAGE.iter().any(|name| page == Path::new(name)) {
                 continue;
             }
             let paragraphs = code_blocks(text, language)
