@@ -246,4 +246,8 @@ def test_guide(cluster, tmp_path):
     options["env"]["MUSTER_BIN"] = os.environ["MUSTER_BIN"]
     assert "1 passed" in subprocess.check_output([sys.executable, "-m", "pytest", "-p", "pytest_muster"], **options)
     # A backend validates its options when it is created.
+    key_file = tmp_path / "key"
+    key_file.write_text("mst_example")
+    key_file.chmod(0o600)
+    backend_options = backend_options.replace("/run/secrets/muster", str(key_file))
     Backend("example", ast.literal_eval(f"{{{backend_options}}}"))
