@@ -38,7 +38,7 @@ async fn state_log_layer_and_stale_read() -> Result<()> {
         .with(tracing_subscriber::fmt::layer())
         .with(LogLayer::new().with_filter(JobLogFilter::new()))
         .init();
-    let (_server, client) = start(|worker| {
+    let (server, client) = start(|worker| {
         worker.queue("unused").handler(async |job: SendEmail, _| Ok(job.to))
     })
     .await?;
@@ -55,6 +55,9 @@ async fn state_log_layer_and_stale_read() -> Result<()> {
     assert_eq!(job.wait(MINUTE).await?, "sent to Ada");
     assert!(job.get().await?.attempt_history[0].log[0].text.contains("sending to Ada"));
     let id = job.id();
+    // A follower may not have the job yet.
+    let leader = &server.addresses()[server.status().await?.leader as usize - 1];
+    let client = Client::builder().addresses([leader]).discovery(false).connect().await?;
     let found = client.stale().get(id).await?;
     println!("{}, at most {:?} old", found.value.state, found.age);
     assert_eq!(found.value.job_id()?, id);
