@@ -62,7 +62,8 @@ describe("worker", { concurrency: 4 }, () => {
         const info = await until("the job is handed back", () =>
           job.get().then((value) => value.state !== "running" && value),
         );
-        assert.deepEqual([ends(info), info.attempts, info.crashes], [["handedBack"], 0, 0]);
+        // The job can be leased to the closing session again, which hands it back once more.
+        assert.deepEqual([[...new Set(ends(info))], info.attempts, info.crashes], [["handedBack"], 0, 0]);
       }
     });
   }
