@@ -96,7 +96,7 @@ impl Core {
             }
             check_options(child)?;
         }
-        // Like the children of a finishing job, detached children do not wait for space while their parent holds it.
+        // Detached children may exceed the tenant's share of the backlog, so that their parent can finish.
         let refusal = if children.iter().all(|child| child.owning_parent().is_none()) {
             self.as_growth_of(parent, |core| core.first_refusal(children, None))
         } else {

@@ -26,7 +26,7 @@ VERSION = 5_000
 ATTEMPT = "muster_attempt"
 #: The message property that passes the origin on to a retry or a replacement. See `_continuations`.
 ORIGIN = "muster_origin"
-#: The message property that names the replayed job whose replay the origin belongs to.
+#: The message property with the id of the replayed job, if `ORIGIN` was set during a replay.
 REPLAY = "muster_replay_of"
 
 # An exception is final. Only the loss of a pool process leads to another attempt.
