@@ -82,6 +82,9 @@ pub struct BenchArgs {
     /// Binary to start with --spawn [default: this binary]
     #[arg(long, hide = true)]
     pub server: Option<PathBuf>,
+    /// Only enqueue this load, as a child process of the neighbour scenario
+    #[arg(long, hide = true)]
+    pub noisy_load: Option<String>,
     /// Process ids of the servers, for measuring their CPU time and memory; not needed with --spawn
     #[arg(long, value_delimiter = ',')]
     pub server_pids: Vec<u32>,

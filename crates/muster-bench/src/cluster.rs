@@ -1,5 +1,6 @@
 //! Starts a temporary cluster of local processes for a benchmark.
 
+use std::ffi::OsString;
 use std::fmt::Write;
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -15,6 +16,9 @@ use tokio::time::Instant;
 /// The maximum time from starting the processes until a leader is elected.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const LOG_LINES: usize = 20;
+
+/// The names and values of environment variables.
+pub(crate) type Environment = Vec<(&'static str, OsString)>;
 
 /// The variants of node configuration with which the benchmark can start a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,13 +126,19 @@ impl Cluster {
     /// Returns a `muster` command that connects to this cluster.
     pub(crate) fn client_command(&self) -> Command {
         let mut command = Command::new(&self.server);
-        command.env("MUSTER_ADDRESS", self.addresses.join(","));
         command.env_remove("MUSTER_CONTEXT").env_remove("MUSTER_KEY");
-        if let Some(key) = &self.key {
-            command.env("MUSTER_CA", self.path().join("tls/ca.pem"));
-            command.env("MUSTER_KEY", key);
-        }
+        command.envs(self.environment());
         command
+    }
+
+    /// Returns the environment variables with which another process connects to this cluster.
+    pub(crate) fn environment(&self) -> Environment {
+        let mut environment = vec![("MUSTER_ADDRESS", self.addresses.join(",").into())];
+        if let Some(key) = &self.key {
+            environment.push(("MUSTER_CA", self.path().join("tls/ca.pem").into()));
+            environment.push(("MUSTER_KEY", key.into()));
+        }
+        environment
     }
 
     /// Runs the server binary with these arguments in the cluster's directory, and returns its standard output.

@@ -50,13 +50,23 @@ pub fn load_average() -> f64 {
 
 /// Returns the total resident memory of the processes, in MiB.
 pub fn memory_mib(pids: &[u32]) -> Option<f64> {
+    total_mib(pids, "status", "VmRSS:")
+}
+
+/// Returns the total proportional set size of the processes, in MiB. Unlike the resident memory, it counts shared pages,
+/// such as those of the binary, only once.
+pub fn proportional_memory_mib(pids: &[u32]) -> Option<f64> {
+    total_mib(pids, "smaps_rollup", "Pss:")
+}
+
+fn total_mib(pids: &[u32], file: &str, label: &str) -> Option<f64> {
     if pids.is_empty() {
         return None;
     }
     pids.iter()
         .map(|pid| {
-            let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-            let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+            let text = fs::read_to_string(format!("/proc/{pid}/{file}")).ok()?;
+            let line = text.lines().find_map(|line| line.strip_prefix(label))?;
             let kib: f64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
             Some(kib / 1024.0)
         })
@@ -94,6 +104,7 @@ mod tests {
         assert_eq!(cpu_seconds(&[u32::MAX]), None);
         assert!(own_cpu_seconds().is_some());
         assert!(memory_mib(&[std::process::id()]).is_some_and(|mib| mib > 0.0));
+        assert!(proportional_memory_mib(&[std::process::id()]).is_some_and(|mib| mib > 0.0));
         assert!(written_bytes(&[std::process::id()]).is_some());
         assert_eq!(written_bytes(&[u32::MAX]), None);
     }

@@ -13,8 +13,8 @@ use crate::process;
 use crate::report::Report;
 use crate::scenario::background_tenants::make_tenants;
 use crate::scenario::{
-    Bench, batch, deep, drain, end_to_end, enqueue, history, idle, leader_kill, neighbour, outbox, read, start, upkeep,
-    worker_kill,
+    Bench, batch, deep, drain, end_to_end, enqueue, history, idle, leader_kill, neighbour, noisy_tenant, outbox, read,
+    start, upkeep, worker_kill,
 };
 
 /// Runs the benchmark and prints the report to standard output.
@@ -24,6 +24,9 @@ pub fn run(args: BenchArgs) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> 
 }
 
 async fn print(args: BenchArgs) -> Result<()> {
+    if let Some(load) = args.noisy_load.clone() {
+        return on_own_thread(move || async move { noisy_tenant::generate(&args.address, &load).await }).await;
+    }
     let (json, folder) = (args.json, args.report.clone());
     let report = measure(args).await?;
     if let Some(folder) = folder {
@@ -38,17 +41,23 @@ async fn print(args: BenchArgs) -> Result<()> {
     Ok(())
 }
 
-/// Runs the benchmark and returns the report. The load is generated on a single dedicated thread, which leaves the
-/// other processors to the servers.
+/// Runs the benchmark and returns the report.
 pub async fn measure(args: BenchArgs) -> Result<Report> {
     args.validate()?;
+    on_own_thread(move || async move { measure_on_current_thread(&args).await }).await
+}
+
+/// Generates load on a single dedicated thread, which leaves the other processors to the servers.
+async fn on_own_thread<T: Send + 'static, F: Future<Output = Result<T>>>(
+    work: impl FnOnce() -> F + Send + 'static,
+) -> Result<T> {
     let (done, report) = tokio::sync::oneshot::channel();
     std::thread::Builder::new()
         .name("bench".into())
         .spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             let result = match runtime {
-                Ok(runtime) => runtime.block_on(measure_on_current_thread(&args)),
+                Ok(runtime) => runtime.block_on(work()),
                 Err(error) => Err(error).context("starting a runtime"),
             };
             // The send fails only if the caller's future was dropped.
@@ -102,6 +111,10 @@ async fn set_up(args: &BenchArgs) -> Result<(Bench, Option<Cluster>, Report)> {
         .map_or_else(|| Client::builder().addresses(&args.address), Cluster::client)
         .tenant(&args.tenant);
     let pids = cluster.as_ref().map_or_else(|| args.server_pids.clone(), Cluster::pids);
+    let environment = cluster.as_ref().map_or_else(
+        || vec![("MUSTER_ADDRESS", args.address.join(",").into())],
+        Cluster::environment,
+    );
     let client = clients.clone().deadline(Duration::from_secs(10));
     let client = client.connect().await.context("connecting to the cluster")?;
     let status = client.cluster_status().await.context("getting the cluster status")?;
@@ -119,7 +132,7 @@ async fn set_up(args: &BenchArgs) -> Result<(Bench, Option<Cluster>, Report)> {
         operations: Vec::new(),
         plots: Vec::new(),
     };
-    Ok((Bench::new(client, clients, pids, args), cluster, report))
+    Ok((Bench::new(client, clients, environment, pids, args), cluster, report))
 }
 
 /// Runs the selected scenarios in sequence.

@@ -47,5 +47,8 @@ pub(crate) async fn run(bench: &mut Bench) -> Result<Vec<Operation>> {
     if let Some(mib) = process::memory_mib(&bench.pids) {
         all.push(one("idle: resident memory of all servers", "MiB", mib));
     }
+    if let Some(mib) = process::proportional_memory_mib(&bench.pids) {
+        all.push(one("idle: proportional set size of all servers", "MiB", mib));
+    }
     Ok(all)
 }

@@ -11,6 +11,7 @@ pub(crate) mod idle;
 pub(crate) mod leader_kill;
 mod leftover;
 pub(crate) mod neighbour;
+pub(crate) mod noisy_tenant;
 pub(crate) mod outbox;
 mod pace;
 pub(crate) mod read;
@@ -35,6 +36,7 @@ use tokio::time::Instant;
 
 use self::target::Target;
 use crate::args::BenchArgs;
+use crate::cluster::Environment;
 use crate::measure::{Quantiles, Times};
 use crate::process;
 use crate::report::Figures;
@@ -51,6 +53,8 @@ pub(crate) struct Bench {
     pub client: Client,
     /// The connection settings for additional clients, such as those of workers.
     client_builder: ClientBuilder,
+    /// The environment variables with which another process connects to the cluster.
+    environment: Environment,
     pids: Vec<u32>,
     pub args: BenchArgs,
     run: String,
@@ -60,11 +64,18 @@ pub(crate) struct Bench {
 }
 
 impl Bench {
-    pub(crate) fn new(client: Client, clients: ClientBuilder, pids: Vec<u32>, args: &BenchArgs) -> Self {
+    pub(crate) fn new(
+        client: Client,
+        clients: ClientBuilder,
+        environment: Environment,
+        pids: Vec<u32>,
+        args: &BenchArgs,
+    ) -> Self {
         let run = JobId::new().as_uuid().simple().to_string();
         Self {
             client,
             client_builder: clients,
+            environment,
             pids,
             args: args.clone(),
             run,

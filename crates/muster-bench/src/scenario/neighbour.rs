@@ -1,18 +1,15 @@
 //! The neighbour scenario: the start latency of a quiet tenant, alone and while a noisy tenant shares its workers.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
-use muster_client::Client;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior};
+use anyhow::Result;
+use tokio::time::Instant;
 
 use super::background_tenants::{BackgroundLoad, make_tenant};
+use super::noisy_tenant::{NOISY, NoisyLoad, NoisyProcess};
 use super::pace::pace;
 use super::target::Target;
-use super::{Bench, Runner, StartLatencies, bar, payload, to};
+use super::{Bench, Runner, StartLatencies, bar};
 use crate::report::Figures;
 
 /// The noisy tenant's enqueue rates, as multiples of the quiet tenant's rate.
@@ -22,18 +19,16 @@ const RATE_MULTIPLIERS: [u32; 3] = [10, 100, 1_000];
 const CALLERS: u32 = 16;
 /// The number of concurrent callers and the number of jobs per call with which the noisy tenant saturates the cluster.
 const FLOOD: (u32, u32) = (250, 100);
-const NOISY: &str = "bench-noisy";
 
 /// Measures a quiet tenant's latency, and returns one row per load level of a noisy tenant that shares its workers. The
 /// rows describe the quiet tenant's jobs, except that CPU time is divided by the jobs of all tenants.
 pub(crate) async fn run(bench: &mut Bench) -> Result<Vec<Figures>> {
     make_tenant(&bench.client, NOISY).await?;
-    let noisy = bench.client.with_tenant(NOISY)?;
     let mut all = Vec::new();
     let quiet = bench.args.quiet;
     let loads = RATE_MULTIPLIERS.map(|times| Some(Load::of_rate(quiet, times)));
     for load in [None].into_iter().chain(loads).chain([Some(Load::flood())]) {
-        all.push(measure_with_load(bench, &noisy, load).await?);
+        all.push(measure_with_load(bench, load).await?);
     }
     Ok(all)
 }
@@ -73,9 +68,19 @@ impl Load {
             every: Duration::from_millis(1),
         }
     }
+
+    fn for_queue(&self, queue: &str, payload_bytes: u32) -> NoisyLoad {
+        NoisyLoad {
+            callers: self.callers,
+            batch: self.batch,
+            every: self.every,
+            payload_bytes,
+            queue: queue.to_owned(),
+        }
+    }
 }
 
-async fn measure_with_load(bench: &mut Bench, noisy: &Client, load: Option<Load>) -> Result<Figures> {
+async fn measure_with_load(bench: &mut Bench, load: Option<Load>) -> Result<Figures> {
     let queue = bench.queue();
     let rate = bench.args.quiet;
     let alone = format!("quiet tenant, {rate}/s, alone");
@@ -89,11 +94,14 @@ async fn measure_with_load(bench: &mut Bench, noisy: &Client, load: Option<Load>
         }
     })
     .await?;
+    let bytes = bench.args.payload_bytes;
+    let noise = match &load {
+        Some(load) => Some(NoisyProcess::start(bench, &load.for_queue(&queue, bytes)).await?),
+        None => None,
+    };
     let budget = bench.budget();
     let meter = bench.meter(name).await?;
     let others = BackgroundLoad::start(bench, &queue).await?;
-    let noise = NoisyCallers::start(noisy, load.as_ref(), bench.args.payload_bytes, &queue);
-    let bytes = bench.args.payload_bytes;
     let done = pace(
         &bench.client,
         rate,
@@ -105,7 +113,10 @@ async fn measure_with_load(bench: &mut Bench, noisy: &Client, load: Option<Load>
     )
     .await?;
     let seconds = meter.seconds();
-    let noisy_jobs = noise.stop().await?;
+    let (noisy_jobs, noisy_rate) = match noise {
+        Some(noise) => noise.stop().await?,
+        None => (0, 0.0),
+    };
     let all = done.jobs + noisy_jobs + others.stop().await?;
     bar.set_length(all);
     runner.until_succeeded(all, &bar).await?;
@@ -114,62 +125,11 @@ async fn measure_with_load(bench: &mut Bench, noisy: &Client, load: Option<Load>
         .await?;
     // Label the row with the rate that the cluster accepted from the noisy tenant, which can be below the offered rate.
     if load.is_some() {
-        figures.name = format!("{} ({:.0}/s)", figures.name, noisy_jobs as f64 / seconds);
+        figures.name = format!("{} ({noisy_rate:.0}/s)", figures.name);
     }
     figures.jobs = done.jobs;
     figures.rate = done.jobs as f64 / seconds;
     bar.finish_and_clear();
     runner.stop().await?;
     Ok(figures)
-}
-
-/// The tasks that enqueue the noisy tenant's jobs. They enqueue at the requested rate, or as fast as the cluster
-/// accepts if that is slower.
-struct NoisyCallers {
-    stop: Arc<AtomicBool>,
-    accepted: Arc<AtomicU64>,
-    callers: JoinSet<Result<()>>,
-}
-
-impl NoisyCallers {
-    fn start(client: &Client, load: Option<&Load>, bytes: u32, queue: &str) -> Self {
-        let mut noise = Self {
-            stop: Arc::default(),
-            accepted: Arc::default(),
-            callers: JoinSet::new(),
-        };
-        let Some(&Load {
-            callers, batch, every, ..
-        }) = load
-        else {
-            return noise;
-        };
-        for _ in 0..callers {
-            let (client, queue) = (client.clone(), queue.to_owned());
-            let (stop, accepted) = (Arc::clone(&noise.stop), Arc::clone(&noise.accepted));
-            noise.callers.spawn(async move {
-                let mut clock = tokio::time::interval(every);
-                clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-                while !stop.load(Ordering::Relaxed) {
-                    let now = clock.tick().await;
-                    let jobs = (0..batch).map(|_| (payload(bytes, now, now), to(&queue)));
-                    for result in client.enqueue_many_raw(jobs).await {
-                        result.context("enqueueing for the neighbour")?;
-                        accepted.fetch_add(1, Ordering::Relaxed);
-                    }
-                }
-                Ok(())
-            });
-        }
-        noise
-    }
-
-    /// Stops the callers and returns the number of jobs accepted.
-    async fn stop(mut self) -> Result<u64> {
-        self.stop.store(true, Ordering::Relaxed);
-        while let Some(caller) = self.callers.join_next().await {
-            caller.context("joining a caller")??;
-        }
-        Ok(self.accepted.load(Ordering::Relaxed))
-    }
 }
