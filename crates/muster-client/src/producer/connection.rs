@@ -25,10 +25,16 @@ const IN_FLIGHT_MAX: usize = 64;
 ///
 /// Each frame costs the cluster a log entry, and thus a sync on every node, however few jobs it contains. A small frame
 /// is therefore sent only if no frame is in flight, and a medium frame only if at most one is. Jobs that arrive in the
-/// meantime join the next frame. This adds no latency, because the cluster would make them wait for the previous entry
-/// anyway.
+/// meantime join the next frame.
 const MEDIUM_JOBS: usize = 128;
 const IN_FLIGHT_MEDIUM_MAX: usize = 2;
+
+/// If a small frame has had no response for this long, the cluster is busy with other clients' entries, and batching only
+/// adds latency. Further frames are then sent at this interval, up to the following limit.
+const BATCHING_TIME_MAX: Duration = Duration::from_millis(8);
+const IN_FLIGHT_DELAYED_MAX: usize = 8;
+/// The size from which a frame is not small, however few jobs it has.
+const SMALL_BYTES_MAX: usize = 64 << 10;
 
 /// Minimum timeout for a batch of jobs on the enqueue stream, so that one job with an imminent deadline does not make
 /// all the others time out.
@@ -37,6 +43,8 @@ const TIMEOUT_MIN: Duration = Duration::from_millis(250);
 /// A batch of jobs that has been sent as one message on the enqueue stream and is awaiting its response.
 struct Frame {
     sent_at: Instant,
+    /// Whether the frame has few jobs and bytes. A large frame is slow because of its own size.
+    is_small: bool,
     // The enqueue calls (tickets) in this frame, each with its number of jobs. A ticket is `None` if its deadline has
     // passed since the frame was sent.
     tickets: Vec<(usize, Option<Ticket>)>,
@@ -113,8 +121,11 @@ impl Connection {
     /// Returns true if the stream's in-flight limit allows sending a batch of `jobs` jobs and `bytes` bytes now. The
     /// limit is higher for larger batches.
     pub(super) fn can_send(&self, jobs: usize, bytes: usize) -> bool {
+        let is_delayed = |frame: &Frame| frame.is_small && frame.sent_at.elapsed() >= BATCHING_TIME_MAX;
         let in_flight_max = if jobs >= FRAME_JOBS_MAX || bytes >= FRAME_BYTES_MAX {
             IN_FLIGHT_MAX
+        } else if self.in_flight.values().all(is_delayed) {
+            IN_FLIGHT_DELAYED_MAX
         } else if jobs >= MEDIUM_JOBS {
             IN_FLIGHT_MEDIUM_MAX
         } else {
@@ -126,10 +137,12 @@ impl Connection {
     /// Sends the jobs of the given enqueue calls (tickets) as one message. Gives the tickets back if the stream has
     /// closed.
     pub(super) fn send(&mut self, tickets: Vec<Ticket>, now: Instant) -> Result<(), Vec<Ticket>> {
-        let jobs = tickets.iter().flat_map(Ticket::specs).collect();
+        let jobs: Vec<_> = tickets.iter().flat_map(Ticket::specs).collect();
+        let bytes = tickets.iter().map(Ticket::bytes).sum();
+        let is_small = jobs.len() < MEDIUM_JOBS && bytes < SMALL_BYTES_MAX;
         // Make the node respond by the earliest deadline, so that callers receive a definite outcome.
         let left = tickets.iter().map(|ticket| ticket.time_left(now)).min();
-        let limit = self.timing.attempt_with(tickets.iter().map(Ticket::bytes).sum());
+        let limit = self.timing.attempt_with(bytes);
         let timeout = left.map_or(limit, |left| left.max(TIMEOUT_MIN).min(limit));
         self.sequence += 1;
         if self
@@ -147,7 +160,14 @@ impl Connection {
             .into_iter()
             .map(|ticket| (ticket.jobs(), Some(ticket)))
             .collect();
-        self.in_flight.insert(self.sequence, Frame { sent_at: now, tickets });
+        self.in_flight.insert(
+            self.sequence,
+            Frame {
+                sent_at: now,
+                is_small,
+                tickets,
+            },
+        );
         Ok(())
     }
 

@@ -71,6 +71,24 @@ async fn concurrent_calls_share_frames() {
 }
 
 #[tokio::test]
+async fn job_does_not_wait_for_slow_response_to_earlier_job() {
+    let cluster = Cluster::default();
+    let node = Fake::start(&cluster, first(Act::Silent)).await;
+    let client = client(&[&node]);
+    let second = async {
+        while node.frames().is_empty() {
+            tokio::task::yield_now().await;
+        }
+        enqueue(&client).await.unwrap()
+    };
+    let second = tokio::select! {
+        first = enqueue(&client) => panic!("the first job was resent before the second was accepted: {first:?}"),
+        second = second => second,
+    };
+    assert_eq!(node.frames()[1], [second.id.to_string()]);
+}
+
+#[tokio::test]
 async fn broken_stream_resends_same_id_and_returns_one_result() {
     let cluster = Cluster::default();
     let node = Fake::start(&cluster, first(Act::AcceptAndBreak)).await;
