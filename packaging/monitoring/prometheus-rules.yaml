@@ -168,6 +168,14 @@ groups:
           summary: The cluster is rejecting calls because it is overloaded
           description: See docs/operations/overload.md.
 
+      - alert: MusterLogNearCapacity
+        expr: max by (job) (avg_over_time(muster_apply_busy_ratio[10m]) and muster_raft_is_leader == 1) > 0.7
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The leader spends {{ $value | humanizePercentage }} of its time applying log entries
+          description: More nodes would not help. See "When one cluster is not enough" in docs/operations/sizing.md.
+
       - alert: MusterJobMemoryHigh
         expr: max by (job) (muster_jobs_memory_bytes / (muster_jobs_memory_limit_bytes > 0)) > 0.7
         for: 5m

@@ -49,7 +49,7 @@ use crate::status::leadership::{CurrentLeader, watch_leadership};
 use crate::status::level::NewCluster;
 use crate::status::local_clients::LocalClients;
 use crate::status::role::Role;
-use crate::storage::{AppliedState, CheckpointWriter, LogAdapter, Machine, MachineParts, Watches};
+use crate::storage::{AppliedState, BusyTime, CheckpointWriter, LogAdapter, Machine, MachineParts, Watches};
 use crate::time::clock::ReplicatedClock;
 use crate::time::tick_driver::drive_ticks;
 use crate::types::{Address, LeaderId, OpenRaft};
@@ -80,6 +80,7 @@ pub(crate) struct Started {
     pub(crate) cluster: u128,
     pub(crate) clock: Arc<ReplicatedClock>,
     pub(crate) proposed: Proposed,
+    pub(crate) busy: BusyTime,
     pub(crate) memory: Memory,
     pub(crate) availability: Availability,
     /// The index of the first log entry from the current leader's term that this node has applied.
@@ -229,6 +230,7 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
         level_max: options.level_max,
         fatal: fatal.clone(),
     });
+    let busy = machine.busy.clone();
     let alarm = fatal.clone();
     store.on_failure(Box::new(move |failure| {
         let reason = failure.error.to_string();
@@ -322,6 +324,7 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
         fatal: fatal.clone(),
         clock,
         proposed,
+        busy,
         cluster,
         archived: Arc::default(),
         availability: Availability::new(raft.clone(), options.election_max),
@@ -448,6 +451,7 @@ fn spawn_tasks(
         raft: raft.clone(),
         state: handle.state.clone(),
         confirmations: handle.confirmations.clone(),
+        busy: handle.busy.clone(),
     };
     tokio::spawn(gauges.publish(stop.clone()));
 }

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::membership::Membership;
 use crate::status::freshness::Confirmations;
-use crate::storage::{AppliedState, lock_yielding};
+use crate::storage::{AppliedState, BusyTime, lock_yielding};
 use crate::time::housekeeping;
 use crate::types::{LogId, OpenRaft};
 
@@ -23,6 +23,7 @@ pub(crate) struct GaugePublisher {
     pub(crate) raft: OpenRaft,
     pub(crate) state: Arc<Mutex<AppliedState>>,
     pub(crate) confirmations: Confirmations,
+    pub(crate) busy: BusyTime,
 }
 
 impl GaugePublisher {
@@ -36,12 +37,16 @@ impl GaugePublisher {
         let joint = metrics::gauge!("muster_raft_membership_joint");
         let drained = metrics::gauge!("muster_node_drained");
         let age = metrics::gauge!("muster_state_age_seconds");
+        let busy = metrics::gauge!("muster_apply_busy_ratio");
+        let mut published_at = Instant::now();
         let mut interval = housekeeping::every(EVERY);
         loop {
             tokio::select! {
                 _ = interval.tick() => {}
                 () = stop.cancelled() => return,
             }
+            let now = Instant::now();
+            busy.set(self.busy.take_ratio(now - std::mem::replace(&mut published_at, now)));
             let (membership, applied_index) = {
                 let raft_metrics = self.raft.metrics();
                 let raft_metrics = raft_metrics.borrow_watched();

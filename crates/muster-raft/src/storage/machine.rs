@@ -24,6 +24,7 @@ use crate::proposer::Proposed;
 use crate::resources::memory::Memory;
 use crate::sink::{AppliedEntry, ApplySink, ObservedEntry};
 use crate::status::agreement::{StateHashes, comparable};
+use crate::storage::busy::BusyTime;
 use crate::storage::checkpoint::CheckpointWriter;
 use crate::storage::snapshot::{Builder, SnapshotData, StateSnapshot, own};
 use crate::storage::state::{AppliedState, Decoded};
@@ -60,6 +61,7 @@ pub(crate) struct Machine {
     /// Records how long an entry waits for the state lock. `applied` records the total time until the entry is applied.
     waited: Histogram,
     applied: Histogram,
+    pub(crate) busy: BusyTime,
 }
 
 /// The components that a `Machine` uses.
@@ -86,6 +88,7 @@ impl Machine {
             is_reading_ahead: Arc::default(),
             waited: metrics::histogram!("muster_apply_wait_seconds"),
             applied: metrics::histogram!("muster_apply_seconds"),
+            busy: BusyTime::default(),
         };
         machine.publish();
         machine
@@ -293,7 +296,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     {
         let mut yielded_at = Instant::now();
         while let Some((entry, responder)) = entries.try_next().await? {
-            let index = entry.log_id.index;
+            let (index, started) = (entry.log_id.index, Instant::now());
             let data = match &entry.payload {
                 EntryPayload::Normal(data) => data.0.clone(),
                 EntryPayload::Blank | EntryPayload::Membership(_) => Bytes::new(),
@@ -328,7 +331,9 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 responder.send(Replies(replies));
                 failpoint!("apply.entry.after_answer", io::Error::from);
             }
-            if yielded_at.elapsed() > YIELD_INTERVAL {
+            let finished = Instant::now();
+            self.busy.add(finished - started);
+            if finished - yielded_at > YIELD_INTERVAL {
                 tokio::task::yield_now().await;
                 yielded_at = Instant::now();
             }

@@ -1,5 +1,6 @@
 //! Implements openraft's storage traits and holds the applied state.
 
+mod busy;
 mod checkpoint;
 mod eviction;
 mod lock_metrics;
@@ -11,6 +12,7 @@ mod state;
 #[allow(clippy::unwrap_used)]
 mod suite;
 
+pub(crate) use busy::BusyTime;
 pub(crate) use checkpoint::CheckpointWriter;
 pub use checkpoint::PinnedState;
 pub(crate) use eviction::LOADED_MAX;
