@@ -88,6 +88,9 @@ pub struct RaftOptions {
     /// The leader rejects a tenant's new jobs while the tenant's earlier jobs have been waiting to be proposed for
     /// longer than this. Default 1 s, at least 100 ms.
     pub lag_max: Duration,
+    /// While several tenants are active, a tenant with more waiting jobs than this has only this many in each log entry.
+    /// Slow commits raise the limit. Default 256, at least 1.
+    pub flood_jobs: usize,
     /// The memory limit for live jobs in bytes. The smallest limit among the members applies. At least 16 MiB, or 0 for
     /// no limit. Default 0.
     pub jobs_memory: u64,
@@ -125,6 +128,7 @@ impl RaftOptions {
             waiting_commands_max: 65_536,
             waiting_bytes_max: 128 << 20,
             lag_max: Duration::from_secs(1),
+            flood_jobs: 256,
             jobs_memory: 0,
             backlog_limit: None,
             test_hooks: None,
@@ -212,6 +216,9 @@ impl RaftOptions {
         }
         if self.lag_max < Duration::from_millis(100) {
             return invalid(format!("lag_max is {:?}; expected at least 100ms", self.lag_max));
+        }
+        if self.flood_jobs == 0 {
+            return invalid("flood_jobs is 0; expected at least 1".to_owned());
         }
         if (1..LIMIT_MIN).contains(&self.jobs_memory) {
             return invalid(format!(

@@ -134,6 +134,9 @@ pub struct RaftTable {
     /// `"1s"`, at least `"100ms"`.
     #[serde(with = "duration")]
     pub lag_max: Duration,
+    /// The number of jobs that a flooding tenant may have in one log entry while other tenants are active. Default 256, at
+    /// least 1.
+    pub flood_jobs: usize,
     /// The memory limit that the process stays below under overload. Live jobs use the memory that remains after the
     /// log, the cache and the buffers, and the smallest node sets the limit for the cluster. Default: half of the
     /// memory of the machine or its control group. `"0B"` disables the limit.
@@ -156,6 +159,7 @@ impl Default for RaftTable {
             log_keep: options.log_keep,
             state_hash_every: options.state_hash_every,
             lag_max: options.lag_max,
+            flood_jobs: options.flood_jobs,
             memory_limit: None,
             backlog_limit: None,
         }
@@ -374,6 +378,7 @@ impl ServerConfig {
             election_min: self.raft.election_min,
             election_max: self.raft.election_max,
             lag_max: self.raft.lag_max,
+            flood_jobs: self.raft.flood_jobs,
             connections_max: self.files().peers,
             jobs_memory: memory.jobs,
             backlog_limit: self.raft.backlog_limit.map(|bytes| bytes as u64),
@@ -713,6 +718,7 @@ mod tests {
             "resident is 209715200 bytes; expected at most 110729620",
         );
         check("[raft]\nlag_max = \"1ms\"", "lag_max is 1ms; expected at least 100ms");
+        check("[raft]\nflood_jobs = 0", "flood_jobs is 0; expected at least 1");
         check("[server]\nsessions_max = 0", "sessions_max");
         check("[server]\nbeat = 0", "unknown field `beat`");
         check("[backup]\nurl = \"/backups\"", "keygen");

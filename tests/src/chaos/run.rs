@@ -250,7 +250,9 @@ async fn start(options: &Options, path: &Path, history: &Path) -> (Arc<World>, A
     std::fs::create_dir(&payloads).expect("the directory is writable");
     let (url, limit) = (payloads.display(), memory_limit(&options.faults) >> 20);
     // The settings below continue the last table, and add the `[store]` table that `residency::configure` needs.
-    let mut tables = format!("{EXTRA_CONFIG}\n[payloads]\nurl = \"{url}\"\n\n[raft]\nmemory_limit = \"{limit}MiB\"\n");
+    // With this `flood_jobs`, the workload's small batches count as floods, and are spread over several log entries.
+    let raft = format!("[raft]\nmemory_limit = \"{limit}MiB\"\nflood_jobs = 1\n");
+    let mut tables = format!("{EXTRA_CONFIG}\n[payloads]\nurl = \"{url}\"\n\n{raft}");
     if options.failpoints {
         tables.push_str(&failpoints::tables(path));
     } else if options.faults.contains(&Fault::KillFull) {

@@ -93,7 +93,8 @@ fn submit(running: &Running, from: NodeId, batch: &[u8]) -> Result<oneshot::Rece
         since: Instant::now(),
         deadline: Instant::now() + DEADLINE,
         forwarded: true,
-        _permit: permit,
+        sliced: None,
+        permit: Some(permit),
     };
     running
         .calls

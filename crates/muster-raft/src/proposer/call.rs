@@ -1,5 +1,6 @@
 //! One caller's commands while they await a reply.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
@@ -9,8 +10,9 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::error::{ProposeError, Waits};
-use crate::proposer::Line;
 use crate::proposer::admission::Permit;
+use crate::proposer::slices::Sliced;
+use crate::proposer::{Line, linger};
 use crate::resources::disk_space;
 use crate::resources::memory;
 
@@ -151,12 +153,19 @@ pub(crate) struct Call {
     /// True if the call came from another node that regards this node as the leader. Such a call is never forwarded
     /// again.
     pub(crate) forwarded: bool,
-    pub(crate) _permit: Permit,
+    /// Set once the leader has proposed a part of the commands.
+    pub(crate) sliced: Option<Box<Sliced>>,
+    /// The reserved capacity. A slice has none, because the rest of its call holds it.
+    pub(crate) permit: Option<Permit>,
 }
 
 impl Call {
     /// Completes the call with `result`. It is not an error if the caller is gone.
     pub(crate) fn end(self, result: CallResult) {
+        let result = match self.sliced {
+            Some(sliced) => result.and_then(|last| sliced.join(last)),
+            None => result,
+        };
         let _gone = self.reply.send(result);
     }
 
@@ -195,6 +204,20 @@ impl Call {
         self.line != Line::Others
     }
 
+    /// Returns the number of new jobs in a waiting call. For forwarded commands, it estimates those of the largest tenant.
+    pub(crate) fn tenant_jobs(&self) -> usize {
+        if !self.has_new_jobs() {
+            return 0;
+        }
+        linger::items(&self.commands) * self.cost / self.bytes.max(1)
+    }
+
+    /// Returns true if both calls add jobs for the same tenant.
+    pub(crate) fn shares_tenant_with(&self, other: &Self) -> bool {
+        let tenants: HashSet<_> = new_jobs(&other.commands).map(|(tenant, _)| tenant).collect();
+        new_jobs(&self.commands).any(|(tenant, _)| tenants.contains(tenant))
+    }
+
     /// Returns true if the caller is no longer waiting.
     pub(crate) fn abandoned(&self) -> bool {
         self.reply.is_closed()
@@ -207,10 +230,17 @@ pub(crate) struct Group {
     pub(crate) calls: Vec<Call>,
     /// The commands of all calls in the group. While their log entry is in flight, they are held in `Proposed` instead.
     pub(crate) commands: Vec<Command>,
+    /// The number of jobs, reports and other commands in the group.
+    pub(crate) items: usize,
+    /// The number of jobs that count against the limit for floods.
+    pub(crate) flooded: usize,
+    /// The time at which the group was sent, if it measures the commit time without load.
+    pub(crate) probe: Option<Instant>,
 }
 
 impl Group {
     pub(crate) fn push(&mut self, mut call: Call) {
+        self.items += linger::items(&call.commands);
         self.commands.append(&mut call.commands);
         self.calls.push(call);
     }
@@ -223,7 +253,9 @@ impl Group {
 
     /// Splits the group into its original calls, each with its own commands.
     pub(crate) fn split(self) -> Vec<Call> {
-        let Self { mut calls, commands } = self;
+        let Self {
+            mut calls, commands, ..
+        } = self;
         let mut commands = commands.into_iter();
         for call in &mut calls {
             call.commands = commands.by_ref().take(call.count).collect();
@@ -301,7 +333,8 @@ pub(crate) mod testing {
             since: Instant::now(),
             deadline: Instant::now(),
             forwarded: false,
-            _permit: admission.admit(1, bytes, line).expect("room"),
+            sliced: None,
+            permit: admission.admit(1, bytes, line).ok(),
         };
         (call, response)
     }

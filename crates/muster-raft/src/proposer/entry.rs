@@ -10,7 +10,7 @@ use openraft::raft::ClientWriteResult;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::proposer::call::{Call, Group};
-use crate::proposer::{Proposed, Signal, linger};
+use crate::proposer::{Proposed, Signal};
 use crate::types::{Callback, CommandBytes, OpenRaft, TypeConfig};
 
 /// A proposed entry. Its calls either receive their replies or return to the proposer, even if Raft drops the entry
@@ -18,7 +18,6 @@ use crate::types::{Callback, CommandBytes, OpenRaft, TypeConfig};
 struct InFlight {
     group: Option<Group>,
     data: Bytes,
-    items: usize,
     proposed: Proposed,
     signals: UnboundedSender<Signal>,
     begun: Instant,
@@ -40,8 +39,9 @@ impl InFlight {
             Ok(response) => {
                 metrics::histogram!("muster_proposal_seconds").record(self.begun.elapsed());
                 failpoint!("proposal.committed.before_answer");
+                let (items, probe) = (group.items, group.probe);
                 group.answer(response.data.0);
-                Signal::EntryApplied { items: self.items }
+                Signal::EntryApplied { items, probe }
             }
             Err(ClientWriteError::ForwardToLeader(_)) => Signal::EntryReturned {
                 calls: into_unsent_calls(group),
@@ -123,12 +123,10 @@ pub(super) async fn propose(
             return true;
         }
     };
-    let items = linger::items(&batch.commands);
     proposed.lend(data.clone(), batch);
     let in_flight = InFlight {
         group: Some(group),
         data: data.clone(),
-        items,
         proposed: proposed.clone(),
         signals: signals.clone(),
         begun: Instant::now(),

@@ -68,12 +68,16 @@ impl LeaderLink {
     }
 
     /// Returns the number of forwarded groups of calls that await a reply and add new jobs or, if `jobs` is false, do
-    /// not.
-    pub(super) fn depth(&self, jobs: bool) -> usize {
+    /// not. Floods are counted separately, so that other tenants' jobs do not wait for them.
+    pub(super) fn depth(&self, jobs: bool, is_flood: bool) -> usize {
         self.in_flight
             .values()
-            .filter(|group| group.has_new_jobs() == jobs)
+            .filter(|group| group.has_new_jobs() == jobs && (group.flooded > 0) == is_flood)
             .count()
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.in_flight.is_empty()
     }
 
     /// Forwards a group of calls to the leader. Returns the group as the error if it cannot be encoded, or if the

@@ -8,9 +8,12 @@ mod admission;
 mod call;
 mod capacity;
 mod entry;
+mod flood;
 mod forward;
+mod gather;
 mod linger;
 mod proposed;
+mod slices;
 mod submit;
 mod waiting;
 
@@ -37,9 +40,10 @@ use crate::error::Waits;
 use crate::node::Started;
 use crate::options::RaftOptions;
 use crate::peer::Channels;
-use crate::proposer::call::Group;
 pub(crate) use crate::proposer::capacity::Capacity;
+use crate::proposer::flood::FloodLimit;
 use crate::proposer::forward::LeaderLink;
+use crate::proposer::gather::Destination;
 use crate::proposer::linger::Linger;
 pub(crate) use crate::proposer::proposed::Proposed;
 use crate::proposer::waiting::Waiting;
@@ -63,7 +67,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// An event that reports to the proposer the outcome of a log entry, or of commands forwarded to the leader.
 pub(crate) enum Signal {
-    EntryApplied { items: usize },
+    EntryApplied { items: usize, probe: Option<Instant> },
     EntryReturned { calls: Vec<Call> },
     LinkReplied { generation: u64, reply: wire::ProposeReply },
     LinkEnded { generation: u64 },
@@ -80,6 +84,7 @@ pub(crate) struct Proposer {
     waiting: Waiting,
     swept_at: Instant,
     entries_in_flight: usize,
+    flood_limit: FloodLimit,
     linger: Linger,
     /// The time until which the leader holds back queued calls, so that more can arrive and share a log entry.
     linger_until: Option<Instant>,
@@ -106,6 +111,7 @@ impl Proposer {
         capacity: Capacity,
     ) -> Self {
         Self {
+            flood_limit: FloodLimit::new(options.flood_jobs),
             options,
             raft: node.raft.clone(),
             channels,
@@ -185,17 +191,34 @@ impl Proposer {
             call.refuse(full);
             return;
         }
+        self.flood_limit.on_arrived(&call);
         self.linger.on_arrived(linger::items(&call.commands));
-        self.waiting.push(call);
+        match self.flood_limit.jobs(call.since) {
+            Some(limit) if call.forwarded && call.has_new_jobs() && call.tenant_jobs() <= limit => {
+                self.waiting.push_before_floods(call, limit);
+            }
+            _ => self.waiting.push(call),
+        }
     }
 
     /// Returns calls to the front of the proposal queue for a retry, preserving their order.
     fn put_back(&mut self, calls: Vec<Call>) {
         let now = Instant::now();
-        for mut call in calls.into_iter().rev() {
+        // A slice is retried as part of its call.
+        for mut call in calls.into_iter().rev().filter(|call| !call.is_slice()) {
             // Restart the lag measurement, because the earlier wait was not caused by this queue.
             call.since = now;
+            call.restore_slices();
             self.waiting.put_back(call);
+        }
+    }
+
+    /// Restores the waiting calls that have been partly proposed, because their slices may have been lost.
+    fn restore_sliced(&mut self) {
+        let is_sliced = |call: &Call| call.sliced.is_some();
+        if self.waiting.iter().any(is_sliced) {
+            let sliced = self.waiting.take_out(is_sliced);
+            self.put_back(sliced);
         }
     }
 
@@ -207,6 +230,11 @@ impl Proposer {
             drop(self.waiting.take_out(gone));
         }
         self.waiting.forget();
+        if self.waiting.peek(true).is_some()
+            && let Some(state) = self.state.try_lock()
+        {
+            self.flood_limit.check_running(&state.core, now);
+        }
     }
 
     /// Proposes or forwards as many calls as the in-flight limits allow. Returns false if Raft has stopped.
@@ -239,7 +267,9 @@ impl Proposer {
                     // Take the timestamp before the deadlines are checked, so that no call is stamped after its
                     // deadline even if the process is paused.
                     let stamp = self.clock.stamp();
-                    let Some(group) = self.gather(None) else { break };
+                    let Some(group) = self.gather(Destination::Log, self.entries_in_flight == 0) else {
+                        break;
+                    };
                     let memory = self.memory_budget().await;
                     self.entries_in_flight += 1;
                     self.linger.on_proposed();
@@ -250,6 +280,7 @@ impl Proposer {
             }
             CurrentLeader::Other { node, .. } => {
                 self.reject_forwarded();
+                self.restore_sliced();
                 // Do not forward to a leader that may be gone, because the outcome of the calls would be unknown.
                 if self.contact.silence() <= self.contact_timeout() {
                     self.forward(node);
@@ -279,42 +310,10 @@ impl Proposer {
     }
 
     /// Returns true if another log entry or forwarded request may be sent while `in_flight` are outstanding. The limit
-    /// is `small` while few commands are waiting, and otherwise `max`.
+    /// is `small` while few commands are waiting or a flood is being limited, and otherwise `max`.
     fn room(&self, in_flight: usize, small: usize, max: usize) -> bool {
-        let is_large = self.waiting.commands() >= LARGE_BATCH_COMMANDS;
+        let is_large = self.waiting.commands() >= LARGE_BATCH_COMMANDS && self.limit_for_next(Instant::now()).is_none();
         in_flight < if is_large { max } else { small.min(max) }
-    }
-
-    /// Takes the next group of waiting calls, within the size limits of a log entry, or returns `None` if no call is
-    /// waiting. `only_jobs` restricts the group to calls that add new jobs (`Some(true)`) or to other calls
-    /// (`Some(false)`).
-    fn gather(&mut self, only_jobs: Option<bool>) -> Option<Group> {
-        let mut group = Group::default();
-        let (mut count, mut bytes, now) = (0, 0, Instant::now());
-        while let Some(jobs) = only_jobs.or_else(|| self.waiting.next_has_new_jobs())
-            && let Some(call) = self.waiting.peek(jobs)
-        {
-            let full =
-                count + call.count > self.options.entry_commands_max || bytes + call.bytes > self.options.entry_bytes;
-            if full && !group.calls.is_empty() {
-                break;
-            }
-            let Some(call) = self.waiting.pop(jobs) else { break };
-            // After a pause of the process, the proposer may run before the caller notices its deadline.
-            if call.deadline <= now {
-                self.waiting.refund_discarded(&call);
-                call.expire();
-                continue;
-            }
-            if call.abandoned() || !call.status.hand_over() {
-                self.waiting.refund_discarded(&call);
-                continue;
-            }
-            count += call.count;
-            bytes += call.bytes;
-            group.push(call);
-        }
-        (!group.calls.is_empty()).then_some(group)
     }
 
     /// Fails the calls that were forwarded by nodes that mistook this node for the leader. Those nodes find the new
@@ -333,7 +332,10 @@ impl Proposer {
             self.drop_link();
         }
         while let Some(jobs) = self.next_to_forward() {
-            let Some(group) = self.gather(Some(jobs)) else { continue };
+            let is_idle = self.link.as_ref().is_none_or(LeaderLink::is_idle);
+            let Some(group) = self.gather(Destination::Leader { jobs }, is_idle) else {
+                continue;
+            };
             if self.link.is_none() {
                 self.links_opened += 1;
                 self.link = Some(LeaderLink::open(
@@ -358,7 +360,8 @@ impl Proposer {
     fn next_to_forward(&self) -> Option<bool> {
         let next = self.waiting.next_has_new_jobs()?;
         [next, !next].into_iter().find(|jobs| {
-            let in_flight = self.link.as_ref().map_or(0, |link| link.depth(*jobs));
+            let is_flood = *jobs && self.limit_for_next(Instant::now()).is_some();
+            let in_flight = self.link.as_ref().map_or(0, |link| link.depth(*jobs, is_flood));
             self.waiting.peek(*jobs).is_some() && self.room(in_flight, SMALL_IN_FLIGHT, FORWARDS_MAX)
         })
     }
@@ -376,14 +379,16 @@ impl Proposer {
 
     fn handle(&mut self, signal: Signal) {
         match signal {
-            Signal::EntryApplied { items } => {
+            Signal::EntryApplied { items, probe } => {
                 let now = Instant::now();
+                self.flood_limit.on_committed(probe);
                 self.entries_in_flight -= 1;
                 self.applied_at = Some(now);
                 self.linger.on_applied(items, now);
             }
             Signal::EntryReturned { calls } => {
                 self.entries_in_flight -= 1;
+                self.restore_sliced();
                 self.put_back(calls);
                 self.pause();
             }
@@ -405,6 +410,7 @@ impl Proposer {
         match reply.outcome() {
             wire::ProposeOutcome::Done => match forward::replies(&reply.replies) {
                 Ok(replies) => {
+                    self.flood_limit.on_committed(group.probe);
                     failpoint!("proposal.forward.before_answer");
                     group.answer(replies);
                 }

@@ -117,7 +117,8 @@ impl Submitter {
             since: Instant::now(),
             deadline,
             forwarded: false,
-            _permit: admitted.permit,
+            sliced: None,
+            permit: Some(admitted.permit),
         };
         self.calls.send(call).map_err(|_| ProposeError::Stopped)?;
         Ok(Pending { status, answer })

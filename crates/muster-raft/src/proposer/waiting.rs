@@ -52,18 +52,21 @@ impl VirtualClock {
 
 /// One queue of calls waiting to be proposed, in order, with its start tag for fair queueing.
 #[derive(Default)]
-struct Calls {
+struct Queue {
     calls: VecDeque<Call>,
     tag: u64,
+    /// The sum of the calls' [`Call::tenant_jobs`].
+    jobs: usize,
 }
 
 /// An emptied queue of calls, or map of such queues, keeps its allocation only if it has capacity for at most this many
 /// elements.
 const RETAINED_CAPACITY: usize = 64;
 
-impl Calls {
+impl Queue {
     fn pop(&mut self) -> Option<Call> {
         let call = self.calls.pop_front();
+        self.jobs -= call.as_ref().map_or(0, Call::tenant_jobs);
         if self.calls.is_empty() && self.calls.capacity() > RETAINED_CAPACITY {
             self.calls = VecDeque::new();
         }
@@ -75,10 +78,10 @@ impl Calls {
 /// commands.
 #[derive(Default)]
 pub(super) struct Waiting {
-    others: Calls,
+    others: Queue,
     /// The queues of calls that add new jobs, per tenant or forwarding node. An empty queue is retained while its start
     /// tag is ahead of virtual time.
-    lines: HashMap<Shareholder, Calls>,
+    lines: HashMap<Shareholder, Queue>,
     /// The tenants and forwarding nodes that have new jobs waiting, ordered by start tag. The first is served next.
     by_tag: BTreeSet<(u64, Shareholder)>,
     /// The fair-queueing start tag shared by all calls that add new jobs. It is compared with the tag of `others` to
@@ -103,7 +106,19 @@ impl Waiting {
 
     pub(super) fn push(&mut self, call: Call) {
         self.commands += call.count;
-        self.join(call.line).push_back(call);
+        self.join(&call).push_back(call);
+    }
+
+    /// Adds a small group that a follower forwarded. It overtakes that follower's groups with more than `flood_jobs` jobs,
+    /// unless it has a tenant in common with them, so each tenant's jobs keep their order.
+    pub(super) fn push_before_floods(&mut self, call: Call, flood_jobs: usize) {
+        self.commands += call.count;
+        let calls = self.join(&call);
+        let may_overtake = |earlier: &Call| {
+            (earlier.sliced.is_some() || earlier.tenant_jobs() > flood_jobs) && !earlier.shares_tenant_with(&call)
+        };
+        let position = calls.iter().rposition(|earlier| !may_overtake(earlier));
+        calls.insert(position.map_or(0, |position| position + 1), call);
     }
 
     /// Returns a call to the front of its queue, and refunds the fair-queueing cost that was charged when it was
@@ -111,14 +126,14 @@ impl Waiting {
     pub(super) fn put_back(&mut self, call: Call) {
         self.commands += call.count;
         let (line, bytes, cost) = (call.line, call.bytes, call.cost);
-        self.join(line).push_front(call);
+        self.join(&call).push_front(call);
         self.refund(line, bytes, cost);
     }
 
-    /// Returns the queue for `line`, which is about to receive a call. If the queue was idle, its start tag first
+    /// Returns the queue to which `call` is about to be added. If the queue was idle, its start tag first
     /// catches up with virtual time.
-    fn join(&mut self, line: Line) -> &mut VecDeque<Call> {
-        let Line::Jobs(holder) = line else {
+    fn join(&mut self, call: &Call) -> &mut VecDeque<Call> {
+        let Line::Jobs(holder) = call.line else {
             if self.others.calls.is_empty() {
                 self.others.tag = self.categories.join(self.others.tag);
             }
@@ -132,6 +147,7 @@ impl Waiting {
             line.tag = self.tenants.join(line.tag);
             self.by_tag.insert((line.tag, holder));
         }
+        line.jobs += call.tenant_jobs();
         &mut line.calls
     }
 
@@ -151,6 +167,12 @@ impl Waiting {
         }
         let (_, holder) = self.by_tag.first()?;
         self.lines.get(holder)?.calls.front()
+    }
+
+    /// Returns the number of jobs that are waiting in the queue of the next call that adds new jobs.
+    pub(super) fn next_line_jobs(&self) -> usize {
+        let line = self.by_tag.first().and_then(|(_, holder)| self.lines.get(holder));
+        line.map_or(0, |line| line.jobs)
     }
 
     /// Removes the call that [`Self::peek`] returns, and charges its cost to its queue's fair share.
@@ -235,19 +257,20 @@ impl Waiting {
     /// Removes and returns the calls for which `should_remove` is true. The other calls keep their order.
     pub(super) fn take_out(&mut self, mut should_remove: impl FnMut(&Call) -> bool) -> Vec<Call> {
         let mut taken = Vec::new();
-        let mut sift = |calls: &mut VecDeque<Call>| {
-            for call in std::mem::take(calls) {
+        let mut sift = |line: &mut Queue| {
+            for call in std::mem::take(&mut line.calls) {
                 if should_remove(&call) {
+                    line.jobs -= call.tenant_jobs();
                     taken.push(call);
                 } else {
-                    calls.push_back(call);
+                    line.calls.push_back(call);
                 }
             }
-            !calls.is_empty()
+            !line.calls.is_empty()
         };
-        sift(&mut self.others.calls);
+        sift(&mut self.others);
         self.by_tag
-            .retain(|(_, holder)| self.lines.get_mut(holder).is_some_and(|line| sift(&mut line.calls)));
+            .retain(|(_, holder)| self.lines.get_mut(holder).is_some_and(&mut sift));
         self.commands -= taken.iter().map(|call| call.count).sum::<usize>();
         self.settle();
         taken
@@ -394,6 +417,23 @@ mod tests {
         let order = served(&mut waiting);
         let forwarded = order[..40].iter().filter(|served| **served == QUIET).count();
         assert!(forwarded.abs_diff(30) <= 1, "{order:?}");
+    }
+
+    #[tokio::test]
+    async fn small_forwarded_group_overtakes_only_floods_of_other_tenants() {
+        let group = |tenant, jobs| Call {
+            commands: vec![testing::enqueue(tenant, 0); jobs],
+            ..call(GREEDY, jobs)
+        };
+        let mut waiting = Waiting::default();
+        waiting.push(group("first", 20));
+        waiting.push(group("second", 30));
+        waiting.push_before_floods(group("quiet", 1), 10);
+        waiting.push_before_floods(group("other", 2), 10);
+        waiting.push_before_floods(group("first", 3), 10);
+        let sizes: Vec<_> = waiting.iter().map(|call| call.commands.len()).collect();
+        assert_eq!(sizes, [1, 2, 20, 3, 30]);
+        assert_eq!(waiting.next_line_jobs(), 56);
     }
 
     #[tokio::test]

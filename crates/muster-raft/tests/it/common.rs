@@ -24,11 +24,20 @@ pub struct Sink {
     pub vouched: Mutex<Vec<(NodeId, Vec<SessionId>)>>,
     pub restored: Mutex<u32>,
     pub applied: Mutex<Vec<u64>>,
+    /// The new jobs of each entry that has any.
+    pub accepted: Mutex<Vec<Vec<JobId>>>,
 }
 
 impl ApplySink for Sink {
     fn applied(&self, applied: &AppliedEntry) {
         self.applied.lock().unwrap().push(applied.index);
+        if !applied.accepted.is_empty() {
+            self.accepted.lock().unwrap().push(applied.accepted.clone());
+        }
+    }
+
+    fn follows_jobs(&self) -> bool {
+        true
     }
 
     fn restored(&self) {

@@ -3,6 +3,7 @@
 mod bootstrap;
 mod cluster;
 mod common;
+mod floods;
 mod membership;
 mod overload;
 mod paging;

@@ -23,6 +23,10 @@ const COUNTERS: &[(&str, &str)] = &[
     ("muster_certificate_refused_total", "Failed certificate reloads."),
     ("muster_cold_evictions_total", "Jobs evicted from memory to disk."),
     ("muster_cold_loads_total", "Cold jobs loaded into memory."),
+    (
+        "muster_flood_jobs_total",
+        "Jobs that were slowed down so that other tenants are not.",
+    ),
     ("muster_jobs_enqueued_total", "Accepted jobs, excluding duplicates."),
     ("muster_lease_lost_total", "Revoked leases."),
     (
@@ -42,6 +46,10 @@ const COUNTERS: &[(&str, &str)] = &[
     ),
 ];
 const GAUGES: &[(&str, &str)] = &[
+    (
+        "muster_apply_busy_ratio",
+        "Share of the last second spent applying log entries.",
+    ),
     (
         "muster_backlog_limit_bytes",
         "Limit on the size of all live jobs; 0 means unlimited.",
