@@ -1,8 +1,8 @@
 // @ts-check
-// Runs Graphile Worker for the load generator. The arguments are the database URL and the concurrency.
+// Runs Graphile Worker for the load generator. The argument is the database URL.
 //
-// After installing the schema, the process prints `ready`. It responds to the input line `start` with `started` and to `stop` with
-// `stopped`. For each job that starts, it prints the first bytes of the payload, which contain the job's timestamp.
+// After installing the schema, the process prints `ready`. It responds to the input line `start CONCURRENCY` with `started` and to
+// `stop` with `stopped`. For each job that starts, it prints the first bytes of the payload, which contain its timestamp.
 
 import { createInterface } from "node:readline";
 import { Logger, run, runMigrations } from "graphile-worker";
@@ -10,16 +10,16 @@ import pg from "pg";
 
 /** The pool and batching settings are those of the fastest configuration on Graphile Worker's "Performance" page. */
 const POOL_SIZE = 25;
-/** @type {GraphileConfig.Preset} */
-const preset = {
-  worker: {
-    concurrentJobs: Number(process.argv[3]),
-    maxPoolSize: POOL_SIZE,
-    localQueue: { size: 500 },
-    completeJobBatchDelay: 0,
-    failJobBatchDelay: 0,
-  },
-};
+
+/**
+ * @param {number} concurrentJobs
+ * @returns {GraphileConfig.Preset}
+ */
+function preset(concurrentJobs) {
+  // The local queue must be larger than the concurrency.
+  const localQueue = { size: Math.max(500, concurrentJobs + 1) };
+  return { worker: { concurrentJobs, maxPoolSize: POOL_SIZE, localQueue, completeJobBatchDelay: 0, failJobBatchDelay: 0 } };
+}
 
 /** The number of Base64 characters that cover the 8-byte timestamp. */
 const TIMESTAMP_LENGTH = 12;
@@ -56,15 +56,16 @@ pgPool.on("error", fail).on("connect", (client) => client.on("error", fail));
 await Promise.all(Array.from({ length: POOL_SIZE }, () => pgPool.query("select 1")));
 
 /** @type {import("graphile-worker").RunnerOptions} */
-const options = { pgPool, preset, logger, taskList: { bench }, parsedCronItems: [], noHandleSignals: true };
+const options = { pgPool, logger, taskList: { bench }, parsedCronItems: [], noHandleSignals: true };
 await runMigrations(options);
 console.log("ready");
 
 /** @type {import("graphile-worker").Runner | undefined} */
 let runner;
-for await (const command of createInterface({ input: process.stdin })) {
+for await (const line of createInterface({ input: process.stdin })) {
+  const [command, concurrency] = line.split(" ");
   await runner?.stop();
-  runner = command === "start" ? await run(options) : undefined;
+  runner = command === "start" ? await run({ ...options, preset: preset(Number(concurrency)) }) : undefined;
   console.log(runner ? "started" : "stopped");
 }
 process.exit();

@@ -53,10 +53,8 @@ pub const BATCH: usize = 100;
 pub const BATCH_CALLERS: usize = 8;
 /// The number of workers in a benchmark. Each has its own connection.
 pub const WORKERS: usize = 4;
-/// The number of jobs that each worker holds at a time.
-pub const PREFETCH: usize = 16;
-/// The number of concurrent producers in the end-to-end benchmark.
-pub const PRODUCERS: usize = 64;
+/// The number of jobs that all workers together hold at a time, unless the scenario specifies it.
+pub const SLOTS: usize = 64;
 
 impl Args {
     pub fn systems(&self) -> Vec<Kind> {
@@ -71,7 +69,8 @@ impl Args {
     pub fn loads(&self) -> Vec<Load> {
         vec![
             Load::Drain,
-            Load::EndToEnd,
+            Load::EndToEnd(64),
+            Load::EndToEnd(1_024),
             Load::Paced(500),
             Load::Enqueue(1),
             Load::Enqueue(64),

@@ -10,7 +10,7 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::args::{Args, BATCH, BATCH_CALLERS, PAYLOAD_BYTES, PREFETCH, PRODUCERS, WORKERS};
+use crate::args::{Args, BATCH, BATCH_CALLERS, PAYLOAD_BYTES, SLOTS};
 use crate::crew::OnJobStart;
 use crate::servers::disk_bytes;
 use crate::system::{Queue, System};
@@ -23,8 +23,8 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 pub enum Load {
     /// Workers drain a queue that was filled beforehand.
     Drain,
-    /// Producers and workers run concurrently, as fast as they can.
-    EndToEnd,
+    /// The given number of producers, and as many worker slots, run concurrently and as fast as they can.
+    EndToEnd(usize),
     /// Producers and workers run concurrently, at the given number of jobs per second.
     Paced(u32),
     /// The given number of callers enqueue single jobs. Each waits for the acknowledgement before its next call.
@@ -37,7 +37,7 @@ impl Load {
     pub fn name(self) -> String {
         match self {
             Self::Drain => "drain".into(),
-            Self::EndToEnd => format!("end to end, {PRODUCERS} producers"),
+            Self::EndToEnd(producers) => format!("end to end, {producers} producers"),
             Self::Paced(rate) => format!("end to end at {rate}/s"),
             Self::Enqueue(1) => "enqueue, 1 caller".into(),
             Self::Enqueue(callers) => format!("enqueue, {callers} callers"),
@@ -73,7 +73,7 @@ pub struct Measured {
 #[derive(Clone, Debug, Serialize)]
 pub struct Filled {
     pub jobs: u64,
-    /// Resident memory of all servers, in MiB.
+    /// The proportional set size of all servers, in MiB.
     pub memory_mib: Option<f64>,
     /// Disk usage of all servers, including their replication logs.
     pub disk_bytes: u64,
@@ -92,7 +92,7 @@ pub async fn measure(system: &dyn System, load: Load, args: &Args) -> Result<Mea
     };
     let measured = match load {
         Load::Drain => run.drain().await?,
-        Load::EndToEnd => run.end_to_end().await?,
+        Load::EndToEnd(producers) => run.end_to_end(producers).await?,
         Load::Paced(rate) => run.paced(rate).await?,
         Load::Enqueue(callers) => run.enqueue(callers, 1).await?,
         Load::Batch => run.enqueue(BATCH_CALLERS, BATCH).await?,
@@ -131,13 +131,13 @@ impl Run<'_> {
             .context("filling the queue")?;
         let filled = Filled {
             jobs,
-            memory_mib: self.system.memory_mib(),
+            memory_mib: process::proportional_memory_mib(&self.system.pids()),
             disk_bytes: disk_bytes(self.system.path()),
         };
         self.check_replicas(jobs, &before).await?;
         self.queue.prepare_drain().await?;
         let meter = self.meter();
-        let mut workers = self.queue.work(Arc::new(|_| {})).await?;
+        let mut workers = self.queue.work(SLOTS, Arc::new(|_| {})).await?;
         workers.until_done(jobs).await?;
         self.queue.settled().await?;
         let mut measured = meter.end(jobs, None, None);
@@ -145,11 +145,11 @@ impl Run<'_> {
         Ok(measured)
     }
 
-    async fn end_to_end(&self) -> Result<Measured> {
+    async fn end_to_end(&self, producers: usize) -> Result<Measured> {
         let (seen, started) = self.seen()?;
-        let mut workers = self.queue.work(seen).await?;
+        let mut workers = self.queue.work(producers, seen).await?;
         let meter = self.meter();
-        let (jobs, times) = self.call(PRODUCERS, 1, self.budget()).await?;
+        let (jobs, times) = self.call(producers, 1, self.budget()).await?;
         workers.until_done(jobs).await?;
         self.queue.settled().await?;
         Ok(meter.end(jobs, times.quantiles(), started()))
@@ -157,7 +157,7 @@ impl Run<'_> {
 
     async fn paced(&self, rate: u32) -> Result<Measured> {
         let (seen, started) = self.seen()?;
-        let mut workers = self.queue.work(seen).await?;
+        let mut workers = self.queue.work(SLOTS, seen).await?;
         let meter = self.meter();
         let mut clock = Clock::start(rate)?;
         let mut calls = JoinSet::new();
@@ -352,9 +352,6 @@ fn age(payload: &[u8], epoch: Instant) -> Option<Duration> {
     let due = Duration::from_micros(u64::from_le_bytes(stamp));
     Some(epoch.elapsed().saturating_sub(due))
 }
-
-/// The number of jobs that all workers together hold at a time.
-pub const TOTAL_CONCURRENCY: usize = WORKERS * PREFETCH;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]

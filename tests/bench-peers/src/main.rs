@@ -98,7 +98,7 @@ async fn take_turn(args: &Args, loads: &[Load], turn: &mut Turn, bar: &ProgressB
         .await
         .with_context(|| format!("starting {}", turn.kind.name()))?;
     turn.version = system.version();
-    turn.idle_memory_mib = system.memory_mib();
+    turn.idle_memory_mib = process::proportional_memory_mib(&system.pids());
     for load in loads {
         bar.set_message(format!("{}: {}", turn.kind.name(), load.name()));
         let measured = load::measure(&*system, *load, args)

@@ -102,13 +102,6 @@ impl Postgres {
         };
         self.servers.pids("node-").into_iter().map(family).collect()
     }
-
-    /// Returns the proportional set size of all servers. The resident set size would count shared buffers once per process.
-    pub fn memory_mib(&self) -> Option<f64> {
-        let pids = self.pids_by_node().concat().into_iter();
-        pids.map(|pid| Some(f64::from(proc_number(pid, "smaps_rollup", "Pss:")?) / 1024.0))
-            .sum()
-    }
 }
 
 /// Opens a connection, which closes when the client is dropped.

@@ -5,9 +5,9 @@ use std::fmt::Write;
 use muster_bench::process;
 use serde::Serialize;
 
-use crate::args::{Args, PAYLOAD_BYTES, PREFETCH, WORKERS};
+use crate::args::{Args, PAYLOAD_BYTES, SLOTS, WORKERS};
 use crate::chart::{self, Panel};
-use crate::load::{Load, Measured, TOTAL_CONCURRENCY};
+use crate::load::{Load, Measured};
 use crate::system::Kind;
 use crate::table::{Row, Spread, markdown, median, number, spread};
 
@@ -19,7 +19,7 @@ pub struct Turn {
     pub version: String,
     /// The disk's rate of 4 KiB appends with `fdatasync`, measured before the system was started.
     pub disk_syncs_per_second: f64,
-    /// Resident memory of all servers before the first job, in MiB.
+    /// The proportional set size of all servers before the first job, in MiB.
     pub idle_memory_mib: Option<f64>,
     pub measured: Vec<Measured>,
 }
@@ -179,7 +179,7 @@ impl Report {
             "disk, MiB",
         ];
         let mut text = markdown(&head, &rows);
-        text.push_str("\nMemory and disk are totals for all servers, including preallocated files. Durability of an acknowledged job:\n\n");
+        text.push_str("\nMemory is the proportional set size (PSS). Memory and disk are totals for all servers, including preallocated files. Durability of an acknowledged job:\n\n");
         for kind in &self.kinds {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "- {}: {}", kind.name(), kind.durability());
@@ -187,7 +187,7 @@ impl Report {
         if self.kinds.contains(&Kind::Graphile) {
             text.push_str(
                 "\nGraphile Worker has the same total concurrency in one Node.js process, \
-                 but prefetches up to 500 jobs, as in its own benchmark. \
+                 but prefetches at least 500 jobs, as in its own benchmark. \
                  The load generator combines concurrent enqueue calls into one `add_jobs` statement.\n",
             );
         }
@@ -248,11 +248,9 @@ impl Report {
 fn caption(load: Load) -> String {
     let name = load.name();
     match load {
-        Load::Drain => format!("{name}: {WORKERS} workers with a concurrency of {PREFETCH} each"),
-        Load::EndToEnd => {
-            format!(
-                "{name}, {WORKERS} workers with a total concurrency of {TOTAL_CONCURRENCY}: enqueue, fetch, acknowledge"
-            )
+        Load::Drain => format!("{name}: {WORKERS} workers with a total concurrency of {SLOTS}"),
+        Load::EndToEnd(slots) => {
+            format!("{name}, {WORKERS} workers with a total concurrency of {slots}: enqueue, fetch, acknowledge")
         }
         Load::Paced(_) => format!("{name}: latency is measured from the scheduled enqueue time"),
         Load::Enqueue(_) | Load::Batch => name,

@@ -17,7 +17,6 @@ use tokio_postgres::{Client, Statement};
 use super::{Queue, System};
 use crate::args::Args;
 use crate::crew::{OnJobStart, WorkerPool};
-use crate::load::TOTAL_CONCURRENCY;
 use crate::postgres::{Postgres, connect, wait_until};
 
 /// The number of producer connections to PostgreSQL: one inserts jobs while the other commits.
@@ -43,7 +42,7 @@ impl Graphile {
         let postgres = Postgres::start(args).await?;
         let mut worker = Command::new("node")
             .arg(args.sdks.join("graphile.mjs"))
-            .args([&postgres.url, &TOTAL_CONCURRENCY.to_string()])
+            .arg(&postgres.url)
             .env("NODE_ENV", "production")
             .env("NO_LOG_SUCCESS", "1")
             .stdin(Stdio::piped())
@@ -102,10 +101,6 @@ impl System for Graphile {
 
     fn client_pids(&self) -> Vec<u32> {
         self.worker.id().into_iter().collect()
-    }
-
-    fn memory_mib(&self) -> Option<f64> {
-        self.postgres.memory_mib()
     }
 
     fn path(&self) -> &Path {
@@ -187,7 +182,7 @@ impl Queue for Jobs {
             .await?)
     }
 
-    async fn work(&self, on_start: OnJobStart) -> Result<WorkerPool> {
+    async fn work(&self, slots: usize, on_start: OnJobStart) -> Result<WorkerPool> {
         let started = Arc::new(AtomicU64::new(0));
         let count = Arc::clone(&started);
         let on_job = move |payload: &[u8]| {
@@ -195,7 +190,7 @@ impl Queue for Jobs {
             count.fetch_add(1, Ordering::Relaxed);
         };
         let mut pipes = Arc::clone(&self.pipes).lock_owned().await;
-        pipes.input.write_all(b"start\n").await?;
+        pipes.input.write_all(format!("start {slots}\n").as_bytes()).await?;
         pipes.read_until("started", &on_job).await?;
         let mut tasks = JoinSet::new();
         tasks.spawn(async move { pipes.read_until("stopped", on_job).await });

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use anyhow::Result;
 use async_trait::async_trait;
 use clap::ValueEnum;
-use muster_bench::process;
 use serde::Serialize;
 
 use crate::args::Args;
@@ -95,10 +94,6 @@ pub trait System: Send + Sync {
     fn client_pids(&self) -> Vec<u32> {
         Vec::new()
     }
-    /// Returns the total memory use of the system's servers, in MiB.
-    fn memory_mib(&self) -> Option<f64> {
-        process::memory_mib(&self.pids())
-    }
     /// Returns the data directory.
     fn path(&self) -> &Path;
     /// Creates a queue and connects its producers, to the queue's leader node where the system has one.
@@ -116,8 +111,8 @@ pub trait Queue: Send + Sync {
     async fn prepare_drain(&self) -> Result<()> {
         Ok(())
     }
-    /// Starts the workers. Each has its own connection.
-    async fn work(&self, on_start: OnJobStart) -> Result<WorkerPool>;
+    /// Starts the workers. Each has its own connection, and together they hold `slots` jobs at a time.
+    async fn work(&self, slots: usize, on_start: OnJobStart) -> Result<WorkerPool>;
     /// Waits until the system counts every job as done. Needed for systems that do not confirm a worker's
     /// acknowledgements.
     async fn settled(&self) -> Result<()> {

@@ -10,7 +10,7 @@ use muster_client::{Client, Enqueue, JobError, RawJob, Worker};
 use tokio::task::JoinSet;
 
 use super::{Queue, System};
-use crate::args::{Args, PREFETCH, WORKERS};
+use crate::args::{Args, WORKERS};
 use crate::crew::{OnJobStart, WorkerPool};
 
 const KIND: &str = "bench";
@@ -76,7 +76,7 @@ impl Queue for MusterQueue {
         Ok(())
     }
 
-    async fn work(&self, on_start: OnJobStart) -> Result<WorkerPool> {
+    async fn work(&self, slots: usize, on_start: OnJobStart) -> Result<WorkerPool> {
         let mut tasks = JoinSet::new();
         let mut counts = Vec::new();
         for _ in 0..WORKERS {
@@ -84,7 +84,7 @@ impl Queue for MusterQueue {
             let on_start = Arc::clone(&on_start);
             let worker = Worker::builder(&client)
                 .queue(&self.queue)
-                .concurrency(PREFETCH as u32)
+                .concurrency((slots / WORKERS) as u32)
                 .raw_handler(KIND, move |payload, _| {
                     on_start(&payload.data);
                     std::future::ready(Ok::<_, JobError>(Default::default()))

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::{Queue, System};
-use crate::args::{Args, PREFETCH, WORKERS};
+use crate::args::{Args, WORKERS};
 use crate::crew::{OnJobStart, WorkerPool};
 use crate::servers::{START_TIMEOUT, Servers, command};
 
@@ -108,6 +108,8 @@ impl System for Nats {
         )?;
         let config = pull::Config {
             durable_name: Some(CONSUMER.to_owned()),
+            // The workers limit their own jobs. The default of 1,000 would leave slots unused.
+            max_ack_pending: -1,
             ..Default::default()
         };
         let consumer = stream.create_consumer(config).await?;
@@ -179,13 +181,17 @@ impl Queue for NatsQueue {
         Ok(())
     }
 
-    async fn work(&self, on_start: OnJobStart) -> Result<WorkerPool> {
+    async fn work(&self, slots: usize, on_start: OnJobStart) -> Result<WorkerPool> {
         let done = Arc::new(AtomicU64::new(0));
         let mut tasks = JoinSet::new();
         for _ in 0..WORKERS {
             let context = connect(self.worker_port).await?;
             let consumer: PullConsumer = context.get_consumer_from_stream(CONSUMER, &self.name).await?;
-            let jobs = consumer.stream().max_messages_per_batch(PREFETCH).messages().await?;
+            let jobs = consumer
+                .stream()
+                .max_messages_per_batch(slots / WORKERS)
+                .messages()
+                .await?;
             let (done, on_start) = (Arc::clone(&done), Arc::clone(&on_start));
             let confirmed = self.confirmed;
             tasks.spawn(async move {
@@ -202,7 +208,7 @@ impl Queue for NatsQueue {
                     Ok(())
                 };
                 jobs.map_err(anyhow::Error::from)
-                    .try_for_each_concurrent(PREFETCH, each)
+                    .try_for_each_concurrent(slots / WORKERS, each)
                     .await
             });
         }

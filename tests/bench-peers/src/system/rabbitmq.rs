@@ -21,7 +21,7 @@ use muster_bench::free_ports;
 use tokio::task::JoinSet;
 
 use super::{Queue, System};
-use crate::args::{Args, PREFETCH, WORKERS};
+use crate::args::{Args, WORKERS};
 use crate::crew::{OnJobStart, WorkerPool};
 use crate::servers::{Servers, command};
 
@@ -200,13 +200,15 @@ impl Queue for RabbitMqQueue {
 
     /// Starts the workers. The server does not confirm acknowledgements, so a job counts as done when its
     /// acknowledgement is sent.
-    async fn work(&self, on_start: OnJobStart) -> Result<WorkerPool> {
+    async fn work(&self, slots: usize, on_start: OnJobStart) -> Result<WorkerPool> {
         let done = Arc::new(AtomicU64::new(0));
         let mut tasks = JoinSet::new();
         for worker in 0..WORKERS {
             let connection = connect(&self.uri).await?;
             let channel = connection.create_channel().await?;
-            channel.basic_qos(PREFETCH as u16, BasicQosOptions::default()).await?;
+            channel
+                .basic_qos((slots / WORKERS) as u16, BasicQosOptions::default())
+                .await?;
             let tag = format!("worker-{worker}");
             let mut consumer = channel
                 .basic_consume(

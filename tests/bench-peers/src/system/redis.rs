@@ -15,7 +15,7 @@ use redis::{AsyncConnectionConfig, Client, Value, cmd, pipe};
 use tokio::task::JoinSet;
 
 use super::{Queue, System};
-use crate::args::{Args, PREFETCH, WORKERS};
+use crate::args::{Args, WORKERS};
 use crate::crew::{OnJobStart, WorkerPool};
 use crate::servers::{Servers, command};
 
@@ -132,13 +132,13 @@ impl Queue for RedisQueue {
         Ok(())
     }
 
-    async fn work(&self, on_start: OnJobStart) -> Result<WorkerPool> {
+    async fn work(&self, slots: usize, on_start: OnJobStart) -> Result<WorkerPool> {
         let done = Arc::new(AtomicU64::new(0));
         let mut tasks = JoinSet::new();
         for worker in 0..WORKERS {
             let connection = connect(&self.client).await?;
             let (name, done, on_start) = (self.name.clone(), Arc::clone(&done), Arc::clone(&on_start));
-            tasks.spawn(work(connection, name, worker, done, on_start));
+            tasks.spawn(work(connection, name, worker, slots / WORKERS, done, on_start));
         }
         Ok(WorkerPool::counting(done, tasks))
     }
@@ -150,28 +150,25 @@ impl Queue for RedisQueue {
     }
 }
 
-/// Repeatedly fetches up to [`PREFETCH`] jobs, runs them, and then acknowledges and deletes them in one round trip.
+/// Repeatedly fetches up to `count` jobs, runs them, and then acknowledges and deletes them in one round trip.
 async fn work(
     mut connection: MultiplexedConnection,
     queue: String,
     worker: usize,
+    count: usize,
     done: Arc<AtomicU64>,
     on_start: OnJobStart,
 ) -> Result<()> {
     let mut fetch = cmd("XREADGROUP");
     fetch.arg("GROUP").arg(GROUP).arg(worker);
-    fetch
-        .arg("COUNT")
-        .arg(PREFETCH)
-        .arg("BLOCK")
-        .arg(BLOCK.as_millis() as u64);
+    fetch.arg("COUNT").arg(count).arg("BLOCK").arg(BLOCK.as_millis() as u64);
     fetch.arg("STREAMS").arg(&queue).arg(">");
     loop {
         let Some(reply) = fetch.query_async::<Option<StreamReadReply>>(&mut connection).await? else {
             continue;
         };
         let jobs = reply.keys.into_iter().flat_map(|key| key.ids);
-        let mut ids = Vec::with_capacity(PREFETCH);
+        let mut ids = Vec::with_capacity(count);
         for job in jobs {
             if let Some(Value::BulkString(payload)) = job.map.get(FIELD) {
                 on_start(payload);
