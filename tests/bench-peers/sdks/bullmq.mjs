@@ -1,13 +1,17 @@
-// A no-op BullMQ job, with the concurrency that BullMQ's guide recommends. The argument is `work` or a number of jobs to add.
+// BullMQ's jobs of the comparisons. A tuned worker has the concurrency that BullMQ's guide recommends.
 
 import { Queue, Worker } from "bullmq";
+import { recordStart, runCommand } from "./commands.mjs";
 
 const connection = { host: "127.0.0.1", port: Number(process.env.REDIS_PORT) };
+const queue = new Queue("q", { connection, defaultJobOptions: { removeOnComplete: true } });
 
-if (process.argv[2] === "work") {
-  await new Worker("q", async () => {}, { connection, concurrency: 100, autorun: false }).run();
-} else {
-  const queue = new Queue("q", { connection, defaultJobOptions: { removeOnComplete: true } });
-  await queue.addBulk(Array.from({ length: Number(process.argv[2]) }, () => ({ name: "noop", data: {} })));
-  await queue.close();
-}
+const handle = async (job) => {
+  if (job.name === "quiet") recordStart(job.data.due);
+};
+
+await runCommand({
+  work: (isTuned) => new Worker("q", handle, { connection, autorun: false, ...(isTuned && { concurrency: 100 }) }).run(),
+  enqueueNoops: (length) => queue.addBulk(Array.from({ length }, () => ({ name: "noop", data: {} }))),
+  enqueueQuiet: (due) => queue.add("quiet", { due }),
+});

@@ -1,15 +1,19 @@
-// A no-op job for the TypeScript SDK. The argument is `work` or a number of jobs to enqueue.
+// The TypeScript SDK's jobs of the comparisons.
 
 import { defineJob, Muster } from "../../../sdks/typescript/dist/index.js";
+import { recordStart, runCommand } from "./commands.mjs";
 
 const noop = defineJob("noop", {});
+const quiet = defineJob("quiet", {});
 const muster = new Muster();
 
-if (process.argv[2] === "work") {
-  await muster
-    .worker({ concurrency: 100, prefetch: 400 })
-    .handle(noop, async () => {})
-    .run();
-} else {
-  await muster.enqueueMany(Array.from({ length: Number(process.argv[2]) }, () => noop.with({})));
-}
+await runCommand({
+  work: (isTuned) =>
+    muster
+      .worker(isTuned ? { concurrency: 100, prefetch: 400 } : { tenants: ["*"] })
+      .handle(noop, async () => {})
+      .handle(quiet, async ({ due }) => recordStart(due))
+      .run(),
+  enqueueNoops: (length) => muster.enqueueMany(Array.from({ length }, () => noop.with({}))),
+  enqueueQuiet: (due) => muster.enqueue(quiet, { due }, { tenant: "quiet" }),
+});

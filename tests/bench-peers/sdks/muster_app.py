@@ -1,8 +1,13 @@
-"""A no-op job for the Python SDK."""
+"""The Python SDK's jobs and producers of the comparisons."""
 
+import os
 import sys
+import time
+from pathlib import Path
 
 import muster
+
+BATCH = 1_000
 
 app = muster.App()
 
@@ -12,5 +17,19 @@ def noop() -> None:
     """Does nothing."""
 
 
+@app.job("quiet", tenant="quiet")
+def quiet(due: float) -> None:
+    """Records its start latency."""
+    latency = time.time() - due
+    with Path(os.environ["LATENCIES"]).open("a") as file:
+        file.write(f"{latency}\n")
+
+
 if __name__ == "__main__":
-    app.enqueue_many(noop.prepare() for _ in range(int(sys.argv[1])))
+    if sys.argv[1] == "fill":
+        for left in range(int(sys.argv[2]), 0, -BATCH):
+            app.enqueue_many(noop.prepare() for _ in range(min(left, BATCH)))
+    else:
+        print("ready", flush=True)
+        for line in sys.stdin:
+            quiet.enqueue(due=float(line))

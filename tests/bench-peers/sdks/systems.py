@@ -1,23 +1,17 @@
-"""Measures how fast one worker drains a backlog of no-op jobs: the SDKs against Celery and BullMQ on Redis.
+"""The SDKs and the libraries that they are compared with, and their servers."""
 
-Run it with `scripts/bench-peers sdks`. Each round starts every system afresh, one after the other. The rate is taken
-between 10 % and 90 % of the backlog, which excludes the worker's startup.
-"""
-
-import argparse
 import json
 import os
 import socket
-import statistics
 import subprocess
 import sys
-import tempfile
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import redis
 
@@ -40,8 +34,11 @@ class System:
 
     name: str
     start: Callable[[Path], AbstractContextManager[Broker]]
+    # Starts the application. It accepts `fill JOBS`, and `probe`, which enqueues a quiet job for each input line.
     producer: list[str]
-    worker: list[str]
+    # Starts a worker with the settings that the library recommends for short jobs.
+    tuned_worker: list[str]
+    default_worker: list[str]
 
 
 @contextmanager
@@ -87,16 +84,22 @@ def muster(binary: str, directory: Path) -> Iterator[Broker]:
     address = f"http://127.0.0.1:{ports[0]}"
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
+    def call(method: str, request: object) -> Any:
+        with direct.open(f"{address}/muster.v1.{method}", json.dumps(request).encode(), timeout=10) as response:
+            return json.load(response)
+
     def unfinished() -> int:
-        with direct.open(f"{address}/muster.v1.QueueService/ListQueues", b"{}", timeout=10) as response:
-            queues = json.load(response).get("queues", [])
+        queues = call("QueueService/ListQueues", {}).get("queues", [])
         return sum(int(queue.get(state, 0)) for queue in queues for state in ("available", "running"))
 
     with ExitStack() as stack:
         for number in "123":
             command = [binary, "server", "--config", str(config), "--node", number]
             stack.enter_context(process(command, directory / "server.log"))
-        yield Broker({"MUSTER_ADDRESS": address}, unfinished)
+        broker = Broker({"MUSTER_ADDRESS": address}, unfinished)
+        wait_until_at_most(0, broker)
+        call("TenantService/CreateTenant", {"tenant": {"name": "quiet"}})
+        yield broker
 
 
 @contextmanager
@@ -104,21 +107,25 @@ def redis_server(command: list[str], unfinished: Callable[[redis.Redis], int], d
     [port] = free_ports(1)
     options = ["--bind", "127.0.0.1", "--port", str(port), "--dir", str(directory)]
     with process(command + options, directory / "server.log"), redis.Redis("127.0.0.1", port) as client:
-        yield Broker({"REDIS_PORT": str(port)}, lambda: unfinished(client))
+        broker = Broker({"REDIS_PORT": str(port)}, lambda: unfinished(client))
+        wait_until_at_most(0, broker)
+        yield broker
 
 
-def systems(server: str, redis_binary: str) -> list[tuple[System, System]]:
-    """Returns each SDK together with the system that it is compared with."""
+def systems(server: str, redis_binary: str, *, synced: bool) -> list[tuple[System, System]]:
+    """Returns each SDK together with the system that it is compared with. `synced` applies to BullMQ's Redis."""
     python = sys.executable
-    celery = [python, "-m", "celery", "--app", "celery_app", "worker", "--without-gossip", "--without-mingle"]
-    synced = [redis_binary, "--appendonly", "yes", "--appendfsync", "always"]
+    muster_worker = [python, "-m", "muster", "work", "muster_app:app"]
+    celery = [python, "-m", "celery", "--app", "celery_app", "worker"]
+    bullmq_redis = [redis_binary, *(["--appendonly", "yes", "--appendfsync", "always"] if synced else [])]
     return [
         (
             System(
                 "Muster, Python",
                 lambda directory: muster(server, directory),
                 [python, "muster_app.py"],
-                [python, "-m", "muster", "work", "muster_app:app", "--concurrency=100", "--prefetch=400"],
+                [*muster_worker, "--concurrency=100", "--prefetch=400"],
+                [*muster_worker, "--tenant=*"],
             ),
             System(
                 "Celery on Redis",
@@ -126,7 +133,8 @@ def systems(server: str, redis_binary: str) -> list[tuple[System, System]]:
                     [redis_binary], lambda r: r.llen("celery") + r.hlen("unacked"), directory
                 ),
                 [python, "celery_app.py"],
-                [*celery, "--without-heartbeat"],
+                [*celery, "--prefetch-multiplier=64", "--without-gossip", "--without-mingle", "--without-heartbeat"],
+                celery,
             ),
         ),
         (
@@ -134,53 +142,25 @@ def systems(server: str, redis_binary: str) -> list[tuple[System, System]]:
                 "Muster, TypeScript",
                 lambda directory: muster(server, directory),
                 ["node", "muster.mjs"],
+                ["node", "muster.mjs", "work", "tuned"],
                 ["node", "muster.mjs", "work"],
             ),
             System(
-                "BullMQ on Redis, appendfsync always",
+                "BullMQ on Redis" + (", appendfsync always" if synced else ""),
                 lambda directory: redis_server(
-                    synced, lambda r: r.llen("bull:q:wait") + r.llen("bull:q:active"), directory
+                    bullmq_redis, lambda r: r.llen("bull:q:wait") + r.llen("bull:q:active"), directory
                 ),
                 ["node", "bullmq.mjs"],
+                ["node", "bullmq.mjs", "work", "tuned"],
                 ["node", "bullmq.mjs", "work"],
             ),
         ),
     ]
 
 
-def measure(system: System, jobs: int) -> float:
-    with tempfile.TemporaryDirectory(prefix="muster-bench-") as name, system.start(Path(name)) as broker:
-        wait_until_at_most(0, broker)
-        environment = os.environ | broker.environment
-        subprocess.run([*system.producer, str(jobs)], cwd=HERE, env=environment, check=True, timeout=TIMEOUT)
-        if (queued := broker.unfinished()) != jobs:
-            raise RuntimeError(f"{system.name} has {queued} jobs; expected {jobs}")
-        log = Path(name) / "worker.log"
-        try:
-            with process(system.worker, log, broker.environment):
-                start, before = wait_until_at_most(jobs * 9 // 10, broker)
-                end, after = wait_until_at_most(jobs // 10, broker)
-        except TimeoutError:
-            sys.stderr.write(log.read_text())
-            raise
-        return (before - after) / (end - start)
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--server", required=True, help="the muster binary")
-    parser.add_argument("--redis", required=True, help="the redis-server binary")
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--jobs", type=int, default=20_000, help="the size of the backlog")
-    arguments = parser.parse_args()
-    for pair in systems(arguments.server, arguments.redis):
-        rounds = [[measure(system, arguments.jobs) for system in pair] for _ in range(arguments.rounds)]
-        medians = []
-        for system, rates in zip(pair, zip(*rounds, strict=True), strict=True):
-            medians.append(statistics.median(rates))
-            print(f"{system.name:<36} {medians[-1]:>7,.0f} jobs/s ({min(rates):,.0f} to {max(rates):,.0f})")
-        print(f"{'Ratio of the medians':<36} {medians[0] / medians[1]:>7.1f}\n")
-
-
-if __name__ == "__main__":
-    main()
+def fill(system: System, broker: Broker, jobs: int) -> None:
+    """Enqueues a backlog."""
+    command = [*system.producer, "fill", str(jobs)]
+    subprocess.run(command, cwd=HERE, env=os.environ | broker.environment, check=True, timeout=TIMEOUT + jobs / 500)
+    if (queued := broker.unfinished()) != jobs:
+        raise RuntimeError(f"{system.name} has {queued} jobs; expected {jobs}")
