@@ -134,7 +134,7 @@ pub struct RaftTable {
     /// `"1s"`, at least `"100ms"`.
     #[serde(with = "duration")]
     pub lag_max: Duration,
-    /// The number of jobs that a flooding tenant may have in one log entry while other tenants are active. Default 256, at
+    /// The number of jobs that flooding tenants may have in one log entry while other tenants are active. Default 256, at
     /// least 1.
     pub flood_jobs: usize,
     /// The memory limit that the process stays below under overload. Live jobs use the memory that remains after the

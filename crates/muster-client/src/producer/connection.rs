@@ -30,7 +30,7 @@ const MEDIUM_JOBS: usize = 128;
 const IN_FLIGHT_MEDIUM_MAX: usize = 2;
 
 /// If a small frame has had no response for this long, the cluster is busy with other clients' entries, and batching only
-/// adds latency. Further frames are then sent at this interval, up to the following limit.
+/// adds latency. The next job or deadline check then sends another frame, up to the following limit.
 const BATCHING_TIME_MAX: Duration = Duration::from_millis(8);
 const IN_FLIGHT_DELAYED_MAX: usize = 8;
 /// The size from which a frame is not small, however few jobs it has.

@@ -23,6 +23,9 @@ pub(super) const NOT_ACCEPTED: &str = "no leader accepted the command before the
 /// The error message for a call whose deadline passed after its commands were passed to Raft or to the leader.
 pub(super) const NOT_CONFIRMED: &str = "the deadline passed before the cluster confirmed the command";
 
+/// The size that counts as one job towards the limit for floods.
+const BYTES_PER_JOB: usize = 2 << 10;
+
 /// The reason why new jobs are rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Full {
@@ -204,12 +207,22 @@ impl Call {
         self.line != Line::Others
     }
 
-    /// Returns the number of new jobs in a waiting call. For forwarded commands, it estimates those of the largest tenant.
+    /// Returns the number of jobs in a waiting call, where a large job counts as several.
+    pub(crate) fn weight(&self) -> usize {
+        linger::items(&self.commands).max(self.bytes / BYTES_PER_JOB)
+    }
+
+    /// Returns whether a waiting call is a flood by itself.
+    pub(crate) fn is_flood(&self, limit: usize) -> bool {
+        self.sliced.is_some() || self.tenant_jobs() > limit
+    }
+
+    /// Returns the weight of a waiting call's new jobs. For forwarded commands, it estimates that of the largest tenant.
     pub(crate) fn tenant_jobs(&self) -> usize {
         if !self.has_new_jobs() {
             return 0;
         }
-        linger::items(&self.commands) * self.cost / self.bytes.max(1)
+        self.weight() * self.cost / self.bytes.max(1)
     }
 
     /// Returns true if both calls add jobs for the same tenant.
@@ -232,7 +245,7 @@ pub(crate) struct Group {
     pub(crate) commands: Vec<Command>,
     /// The number of jobs, reports and other commands in the group.
     pub(crate) items: usize,
-    /// The number of jobs that count against the limit for floods.
+    /// The weight of the calls that count against the limit for floods.
     pub(crate) flooded: usize,
     /// The time at which the group was sent, if it measures the commit time without load.
     pub(crate) probe: Option<Instant>,

@@ -19,7 +19,9 @@ impl Proposer {
     /// Returns the limit on jobs per group if the next call with new jobs belongs to a flood.
     pub(super) fn limit_for_next(&self, now: Instant) -> Option<usize> {
         let limit = self.flood_limit.jobs(now)?;
-        (self.waiting.next_line_jobs() > limit).then_some(limit)
+        let call = self.waiting.peek(true)?;
+        // A follower's queue contains several tenants, so only the call itself shows whether it belongs to a flood.
+        (call.is_flood(limit) || (!call.forwarded && self.waiting.next_line_jobs() > limit)).then_some(limit)
     }
 
     /// Takes the next group of waiting calls, within the size limits of a log entry, or returns `None` if no call is
@@ -35,33 +37,47 @@ impl Proposer {
             let limit = self.limit_for_next(now).filter(|_| jobs);
             // A follower forwards floods in groups of their own, which other groups can overtake on the leader.
             let would_mix = to != Destination::Log && limit.is_some() != (group.flooded > 0);
-            let full = count + call.count > self.options.entry_commands_max
-                || bytes + call.bytes > self.options.entry_bytes
-                || limit.is_some_and(|limit| group.flooded >= limit);
-            if (full || would_mix) && !group.calls.is_empty() {
+            if limit.is_some_and(|limit| group.flooded >= limit) || (would_mix && !group.calls.is_empty()) {
                 break;
             }
-            let Some(mut call) = self.take_next(jobs, now) else {
+            let fits =
+                count + call.count <= self.options.entry_commands_max && bytes + call.bytes <= self.options.entry_bytes;
+            // A follower forwards whole calls, because the leader could reject one slice and accept the next.
+            let call = if let Some(limit) = limit
+                && to == Destination::Log
+                && let Some(slice) = self.take_slice(limit - group.flooded, now)
+            {
+                group.flooded = limit;
+                slice
+            } else if !fits && !group.calls.is_empty() {
+                break;
+            } else if let Some(call) = self.take_next(jobs, now) {
+                group.flooded += limit.map_or(0, |_| call.weight());
+                call
+            } else {
                 continue;
             };
-            if let Some(limit) = limit {
-                // A follower forwards whole calls, because the leader could reject one slice and accept the next.
-                if to == Destination::Log
-                    && let Some(slice) = call.cut_slice(limit - group.flooded)
-                {
-                    self.waiting.put_back(std::mem::replace(&mut call, slice));
-                }
-                group.flooded += linger::items(&call.commands);
+            if limit.is_some() && to == Destination::Log {
+                metrics::counter!("muster_flood_jobs_total").increment(linger::items(&call.commands) as u64);
             }
             count += call.count;
             bytes += call.bytes;
             group.push(call);
         }
-        if group.flooded > 0 && to == Destination::Log {
-            metrics::counter!("muster_flood_jobs_total").increment(group.flooded as u64);
-        }
         group.probe = (is_idle && FloodLimit::is_probe(group.items)).then_some(now);
         (!group.calls.is_empty()).then_some(group)
+    }
+
+    /// Cuts a slice from the next call with new jobs, if the call is larger than that and its caller is still waiting.
+    fn take_slice(&mut self, weight: usize, now: Instant) -> Option<Call> {
+        let call = self.waiting.peek(true)?;
+        if call.deadline <= now || call.abandoned() || call.weight() <= weight || !call.status.hand_over() {
+            return None;
+        }
+        self.waiting.pop_slice(weight).or_else(|| {
+            self.waiting.peek(true)?.status.take_back();
+            None
+        })
     }
 
     /// Removes the next call from its queue, and returns it unless its caller is no longer waiting.

@@ -194,7 +194,7 @@ impl Proposer {
         self.flood_limit.on_arrived(&call);
         self.linger.on_arrived(linger::items(&call.commands));
         match self.flood_limit.jobs(call.since) {
-            Some(limit) if call.forwarded && call.has_new_jobs() && call.tenant_jobs() <= limit => {
+            Some(limit) if call.forwarded && call.has_new_jobs() && call.weight() <= limit => {
                 self.waiting.push_before_floods(call, limit);
             }
             _ => self.waiting.push(call),

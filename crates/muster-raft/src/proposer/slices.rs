@@ -3,12 +3,14 @@
 //! The leader cuts slices from the front of the call, which remains first in its queue. The last slice is the call itself,
 //! and joins the replies. After a change of leader, the whole call is retried, which preserves the order of its jobs.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use muster_core::{Command, JobSpec, Reply};
+use muster_core::{Command, JobSpec, Name, Reply};
 use tokio::sync::oneshot;
 
 use super::call::{Call, CallResult};
+use super::linger;
 use crate::error::ProposeError;
 
 /// The original form of a call from which slices have been cut.
@@ -32,12 +34,39 @@ fn divisible(command: &mut Command) -> Option<&mut Vec<JobSpec>> {
     }
 }
 
+/// Returns the first position from `position` on that separates no jobs with the same ordering or unique key. Between two
+/// entries a quota can refill, so it could reject one such job and accept a later one.
+fn next_safe_cut(jobs: &[JobSpec], mut position: usize) -> usize {
+    fn keys(job: &JobSpec) -> impl Iterator<Item = &Name> {
+        let unique = job.extras.as_ref().and_then(|extras| extras.unique.as_ref());
+        let ordering = job.ordering.iter().map(|ordering| &ordering.key);
+        ordering.chain(unique.map(|unique| &unique.key))
+    }
+    let mut ends = HashMap::new();
+    for (index, job) in jobs.iter().enumerate() {
+        ends.extend(keys(job).map(|key| (key, index + 1)));
+    }
+    for (index, job) in jobs.iter().enumerate() {
+        if index == position {
+            break;
+        }
+        position = keys(job).fold(position, |position, key| position.max(ends[key]));
+    }
+    position
+}
+
 /// Returns where the first `items` jobs end: after so many whole commands, and so many jobs of the next one. Returns
 /// `None` if nothing would remain.
 fn cut_point(commands: &mut [Command], mut items: usize) -> Option<(usize, usize)> {
     for (index, command) in commands.iter_mut().enumerate() {
-        if items == 0 || divisible(command).is_some_and(|jobs| jobs.len() > items) {
-            return Some((index, items));
+        if items == 0 {
+            return Some((index, 0));
+        }
+        if let Some(jobs) = divisible(command)
+            && let position = next_safe_cut(jobs, items)
+            && position < jobs.len()
+        {
+            return Some((index, position));
         }
         items = items.saturating_sub(command.new_jobs().len().max(1));
     }
@@ -45,10 +74,12 @@ fn cut_point(commands: &mut [Command], mut items: usize) -> Option<(usize, usize
 }
 
 impl Call {
-    /// Removes about `items` jobs from the front of the call, and returns them as a call of their own. Returns `None` if
-    /// the call has no more jobs than that, or cannot be divided.
-    pub(super) fn cut_slice(&mut self, items: usize) -> Option<Self> {
-        let (whole, jobs) = cut_point(&mut self.commands, items.max(1))?;
+    /// Removes jobs of about the given [weight](Self::weight) from the front of the call, and returns them as a call of
+    /// their own. Returns `None` if the call is no larger than that, or cannot be divided.
+    pub(super) fn cut_slice(&mut self, weight: usize) -> Option<Self> {
+        let items = linger::items(&self.commands);
+        let wanted = weight * items / self.weight().max(1);
+        let (whole, jobs) = cut_point(&mut self.commands, wanted.max(1))?;
         let sliced = self.sliced.get_or_insert_with(|| {
             Box::new(Sliced {
                 commands: self.commands.clone(),
@@ -64,17 +95,13 @@ impl Call {
                 all_or_nothing: false,
             });
         }
-        let bytes = commands
-            .iter()
-            .map(Command::encoded_bytes)
-            .sum::<usize>()
-            .min(self.bytes);
-        let cost = bytes * sliced.cost / sliced.bytes.max(1);
+        let share = |total: usize| total * linger::items(&commands) / items;
+        let (bytes, cost) = (share(self.bytes), share(self.cost));
         let (reply, result) = oneshot::channel();
         sliced.earlier.push(result);
         self.count = self.commands.len();
         self.bytes -= bytes;
-        self.cost = self.cost.saturating_sub(cost);
+        self.cost -= cost;
         // From now on, an error no longer means that the call had no effect.
         self.status.mark_uncertain();
         Some(Self {
@@ -209,6 +236,36 @@ mod tests {
             apply(rest);
             assert_eq!(result.await, Ok(Ok(replies(&commands))), "seed {seed}");
         }
+    }
+
+    #[tokio::test]
+    async fn jobs_with_same_key_stay_in_one_slice() {
+        let first_slice = |keys: &str| {
+            let mut command = many(0..keys.len() as u128, false);
+            for (job, key) in divisible(&mut command)
+                .expect("not atomic")
+                .iter_mut()
+                .zip(keys.chars())
+            {
+                job.ordering = Some(Box::new(muster_core::OrderingKey {
+                    key: key.to_string().into(),
+                    policy: Default::default(),
+                }));
+            }
+            let slice = call(vec![command]).0.cut_slice(2);
+            slice.map(|slice| slice.commands[0].new_jobs().len())
+        };
+        assert_eq!(first_slice("abcde"), Some(2));
+        assert_eq!(first_slice("abcacde"), Some(5));
+        assert_eq!(first_slice("abcda"), None);
+    }
+
+    #[tokio::test]
+    async fn slice_of_large_jobs_has_fewer_jobs() {
+        let (mut rest, _result) = call(vec![many(0..100, false)]);
+        rest.bytes = 100 * (64 << 10);
+        let slice = rest.cut_slice(256).expect("6 MiB");
+        assert_eq!((slice.commands[0].new_jobs().len(), slice.bytes), (8, 512 << 10));
     }
 
     #[tokio::test]

@@ -114,9 +114,7 @@ impl Waiting {
     pub(super) fn push_before_floods(&mut self, call: Call, flood_jobs: usize) {
         self.commands += call.count;
         let calls = self.join(&call);
-        let may_overtake = |earlier: &Call| {
-            (earlier.sliced.is_some() || earlier.tenant_jobs() > flood_jobs) && !earlier.shares_tenant_with(&call)
-        };
+        let may_overtake = |earlier: &Call| earlier.is_flood(flood_jobs) && !earlier.shares_tenant_with(&call);
         let position = calls.iter().rposition(|earlier| !may_overtake(earlier));
         calls.insert(position.map_or(0, |position| position + 1), call);
     }
@@ -195,6 +193,22 @@ impl Waiting {
         self.commands -= call.count;
         self.settle();
         Some(call)
+    }
+
+    /// Cuts a slice from the next call that adds new jobs, and charges only the slice. The call stays first in its queue.
+    pub(super) fn pop_slice(&mut self, weight: usize) -> Option<Call> {
+        let &(tag, holder) = self.by_tag.first()?;
+        let line = self.lines.get_mut(&holder)?;
+        let call = line.calls.front_mut()?;
+        let (count, jobs) = (call.count, call.tenant_jobs());
+        let slice = call.cut_slice(weight)?;
+        self.commands -= count - call.count;
+        line.jobs = line.jobs - jobs + call.tenant_jobs();
+        line.tag = self.tenants.serve(tag, slice.cost as u64);
+        self.by_tag.pop_first();
+        self.by_tag.insert((line.tag, holder));
+        self.jobs_tag = self.categories.serve(self.jobs_tag, slice.bytes as u64);
+        Some(slice)
     }
 
     /// Refunds the fair-queueing cost of a call that was popped but discarded, because its caller was no longer
@@ -417,6 +431,21 @@ mod tests {
         let order = served(&mut waiting);
         let forwarded = order[..40].iter().filter(|served| **served == QUIET).count();
         assert!(forwarded.abs_diff(30) <= 1, "{order:?}");
+    }
+
+    #[tokio::test]
+    async fn other_calls_go_before_rest_of_only_waiting_call() {
+        let mut waiting = Waiting::default();
+        waiting.push(Call {
+            commands: vec![testing::enqueue("greedy", 0); 100],
+            count: 100,
+            ..call(GREEDY, 10_000)
+        });
+        assert_eq!(waiting.pop_slice(10).map(|slice| slice.count), Some(10));
+        assert_eq!((waiting.commands(), waiting.next_line_jobs()), (90, 90));
+        waiting.push(call(QUIET, 100));
+        waiting.push(call(Line::Others, 100));
+        assert_eq!(served(&mut waiting), [Line::Others, QUIET, GREEDY]);
     }
 
     #[tokio::test]

@@ -28,8 +28,8 @@ async fn call_as_quiet_tenant(cluster: &Cluster, node: NodeId) {
 }
 
 /// Enqueues jobs in one call through `node`, and checks that they are accepted once and in order. Returns the number of
-/// log entries that contain them.
-async fn flood(cluster: &Cluster, node: NodeId, first: u128, all_or_nothing: bool) -> usize {
+/// log entries that contain them, and whether the call was retried.
+async fn flood(cluster: &Cluster, node: NodeId, first: u128, all_or_nothing: bool) -> (usize, bool) {
     let ids: Vec<_> = (first..first + JOBS).map(JobId).collect();
     let jobs = ids.iter().map(|id| job(id.0)).collect();
     let command = Command::EnqueueMany { jobs, all_or_nothing };
@@ -37,6 +37,7 @@ async fn flood(cluster: &Cluster, node: NodeId, first: u128, all_or_nothing: boo
     let Ok(Reply::EnqueuedMany(results)) = reply else {
         panic!("{reply:?}")
     };
+    let was_retried = results[0].as_ref().unwrap().existed;
     let replied: Vec<_> = results.into_iter().map(|result| result.unwrap().job).collect();
     assert_eq!(replied, ids);
     let accepted = &cluster.nodes[&node].sink.accepted;
@@ -45,17 +46,17 @@ async fn flood(cluster: &Cluster, node: NodeId, first: u128, all_or_nothing: boo
     let entries = std::mem::take(&mut *accepted.lock().unwrap());
     let entries: Vec<_> = entries.into_iter().filter(|entry| entry[0] >= ids[0]).collect();
     assert_eq!(entries.concat(), ids);
-    entries.len()
+    (entries.len(), was_retried)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_call_is_divided_only_if_another_tenant_is_active_and_it_is_not_atomic() {
     let (mut cluster, leader) = cluster().await;
-    assert_eq!(flood(&cluster, leader, 10_000, false).await, 1);
+    assert_eq!(flood(&cluster, leader, 10_000, false).await.0, 1);
     call_as_quiet_tenant(&cluster, leader).await;
-    assert_eq!(flood(&cluster, leader, 20_000, true).await, 1);
-    assert!(flood(&cluster, leader, 30_000, false).await > 1);
-    assert!(flood(&cluster, cluster.follower().await, 40_000, false).await > 1);
+    assert_eq!(flood(&cluster, leader, 20_000, true).await.0, 1);
+    assert!(flood(&cluster, leader, 30_000, false).await.0 > 1);
+    assert!(flood(&cluster, cluster.follower().await, 40_000, false).await.0 > 1);
     cluster.stop_all().await;
 }
 
@@ -89,7 +90,7 @@ async fn divided_call_survives_change_of_leader_in_order() {
         let handed = cluster.raft(leader).hand_over(follower, soon()).await;
         assert_eq!(handed.unwrap(), HandOver::Done);
     };
-    let (entries, ()) = tokio::join!(flood(&cluster, leader, 10_000, false), transfer);
-    assert!(entries > 1);
+    let ((_, was_retried), ()) = tokio::join!(flood(&cluster, leader, 10_000, false), transfer);
+    assert!(was_retried);
     cluster.stop_all().await;
 }
