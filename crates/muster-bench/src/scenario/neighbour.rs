@@ -6,7 +6,7 @@ use anyhow::Result;
 use tokio::time::Instant;
 
 use super::background_tenants::{BackgroundLoad, make_tenant};
-use super::noisy_tenant::{NOISY, NoisyLoad, NoisyProcess};
+use super::noisy_tenant::{NOISY, NoisyLoad, NoisyProcess, NoisyTotals};
 use super::pace::pace;
 use super::target::Target;
 use super::{Bench, Runner, StartLatencies, bar};
@@ -113,11 +113,11 @@ async fn measure_with_load(bench: &mut Bench, load: Option<Load>) -> Result<Figu
     )
     .await?;
     let seconds = meter.seconds();
-    let (noisy_jobs, noisy_rate) = match noise {
+    let noisy = match noise {
         Some(noise) => noise.stop().await?,
-        None => (0, 0.0),
+        None => NoisyTotals::default(),
     };
-    let all = done.jobs + noisy_jobs + others.stop().await?;
+    let all = done.jobs + noisy.jobs + others.stop().await?;
     bar.set_length(all);
     runner.until_succeeded(all, &bar).await?;
     let mut figures = meter
@@ -125,7 +125,10 @@ async fn measure_with_load(bench: &mut Bench, load: Option<Load>) -> Result<Figu
         .await?;
     // Label the row with the rate that the cluster accepted from the noisy tenant, which can be below the offered rate.
     if load.is_some() {
-        figures.name = format!("{} ({noisy_rate:.0}/s)", figures.name);
+        figures.name = format!("{} ({:.0}/s)", figures.name, noisy.rate);
+    }
+    if let Some(cpu) = &mut figures.client_cpu_seconds_per_100k {
+        *cpu += noisy.cpu_seconds * 100_000.0 / all as f64;
     }
     figures.jobs = done.jobs;
     figures.rate = done.jobs as f64 / seconds;

@@ -2,7 +2,7 @@
 //! the cluster.
 //!
 //! The process prints an empty line once it has connected. It then enqueues until its standard input closes, and prints
-//! the number of accepted jobs and their rate.
+//! its totals.
 
 use std::process::Stdio;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, timeout};
 
 use super::{Bench, payload, to};
+use crate::process;
 
 pub(super) const NOISY: &str = "bench-noisy";
 /// How long the process may take to connect, or to complete its last calls.
@@ -33,6 +34,15 @@ pub(super) struct NoisyLoad {
     pub every: Duration,
     pub payload_bytes: u32,
     pub queue: String,
+}
+
+/// What the noisy tenant's process has done.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct NoisyTotals {
+    pub jobs: u64,
+    /// The accepted jobs per second, until the process was told to stop.
+    pub rate: f64,
+    pub cpu_seconds: f64,
 }
 
 /// The process that generates a noisy load. Dropping this value kills it.
@@ -58,8 +68,8 @@ impl NoisyProcess {
         Ok(process)
     }
 
-    /// Stops the load. Returns the number of accepted jobs, and the jobs per second until now.
-    pub(super) async fn stop(mut self) -> Result<(u64, f64)> {
+    /// Stops the load, and waits for its last calls.
+    pub(super) async fn stop(mut self) -> Result<NoisyTotals> {
         drop(self.child.stdin.take());
         Ok(serde_json::from_str(&self.line().await?)?)
     }
@@ -88,7 +98,11 @@ pub(crate) async fn generate(addresses: &[String], load: &str) -> Result<()> {
     while let Some(caller) = callers.join_next().await {
         caller.context("joining a caller")??;
     }
-    muster_print::line(serde_json::to_string(&(accepted.load(Ordering::Relaxed), rate))?);
+    muster_print::line(serde_json::to_string(&NoisyTotals {
+        jobs: accepted.load(Ordering::Relaxed),
+        rate,
+        cpu_seconds: process::own_cpu_seconds().unwrap_or_default(),
+    })?);
     Ok(())
 }
 
