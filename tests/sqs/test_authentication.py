@@ -141,6 +141,8 @@ def test_cluster_admin_selects_a_tenant_with_a_header(tenant, queue):
 
 def test_audit_log_records_a_purge_and_a_denied_call(tenant, queue):
     queue.send("confidential")
+    # An invalid call changes nothing, and must not be recorded as if it had succeeded.
+    assert error_of(tenant.sqs.create_queue, QueueName="other", Attributes={"Colour": "red"})["Code"] != "AccessDenied"
     operator, viewer = tenant.create_key("operator"), tenant.create_key("viewer")
     tenant.client(operator).purge_queue(QueueUrl=queue.url)
     assert error_of(tenant.client(viewer).purge_queue, QueueUrl=queue.url)["Code"] == "AccessDenied"

@@ -86,3 +86,38 @@ def test_queues_visibility_and_move_tasks_survive(cluster, tenant, failure):
     assert dead.move_task()["ApproximateNumberOfMessagesMoved"] == 6
     assert dead.counts() == (0, 0, 0)
     assert sorted(bodies(source.receive())) == numbers(6)
+
+
+def with_invocation_id(tenant, header):
+    """Returns a queue whose calls all have the same invocation id, as the retries of one call do."""
+
+    def replace_header(request, **_):
+        del request.headers["amz-sdk-invocation-id"]
+        request.headers[header] = "one-call"
+
+    client = tenant.client()
+    client.meta.events.register("before-send", replace_header)
+    return Queue(client, "orders")
+
+
+@pytest.mark.parametrize("header", ["amz-sdk-invocation-id", "aws-sdk-invocation-id"], ids=["most SDKs", "PHP"])
+def test_invocation_id_identifies_only_identical_sends(tenant, queue, header):
+    sender = with_invocation_id(tenant, header)
+    red, blue = ({"colour": {"DataType": "String", "StringValue": colour}} for colour in ("red", "blue"))
+    first = sender.send("same", MessageAttributes=red)
+    assert sender.send("same", MessageAttributes=red) == first
+    assert sender.send("same", MessageAttributes=blue) != first
+    assert sender.send("same", MessageAttributes=red, MessageGroupId="group") != first
+    assert queue.counts() == (3, 0, 0)
+
+
+def test_drained_node_serves_receives(cluster, tenant, queue):
+    node = cluster.follower()
+    cluster.cli("cluster", "drain", str(node))
+    try:
+        drained = Queue(tenant.client(node=node), queue.name)
+        assert drained.receive(WaitTimeSeconds=1) == []
+        queue.send("first")
+        assert bodies(drained.collect(1)) == ["first"]
+    finally:
+        cluster.cli("cluster", "undrain", str(node))

@@ -38,6 +38,13 @@ def test_statistics_and_usage_count_messages_but_no_failures(tenant, queue):
     assert (usage["kind"], usage["jobs"], usage["attempts"]) == ("orders", 3, 6)
 
 
+def test_consumer_is_listed_with_its_key_and_kind(tenant, queue):
+    queue.send("first")
+    assert len(queue.receive()) == 1
+    (consumer,) = [worker for worker in tenant.cli("worker", "list") if worker["tenants"] == [tenant.name]]
+    assert (consumer["name"], consumer["kinds"]) == ("sqs tenant-admin", ["orders"])
+
+
 def test_rate_limit(tenant, queue):
     tenant.cli("limit", "set", "queue", "orders", "--rate", "2/h")
     queue.send_all(numbers(5))
