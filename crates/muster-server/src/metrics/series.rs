@@ -25,7 +25,7 @@ const COUNTERS: &[(&str, &str)] = &[
     ("muster_cold_loads_total", "Cold jobs loaded into memory."),
     (
         "muster_flood_jobs_total",
-        "Jobs that were slowed down so that other tenants are not.",
+        "Jobs that tenants sent in a flood while other tenants were active.",
     ),
     ("muster_jobs_enqueued_total", "Accepted jobs, excluding duplicates."),
     ("muster_lease_lost_total", "Revoked leases."),
