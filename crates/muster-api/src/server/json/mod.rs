@@ -7,6 +7,7 @@ mod calls;
 mod error_response;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzz;
+mod offload;
 mod openapi;
 mod parse;
 mod payload;
@@ -174,12 +175,16 @@ impl JsonGateway {
             request::reject_browsers(request.headers()).map_err(to_status)?;
         }
         let (parts, text, permit) = self.receive(&call, form, request).await.map_err(to_status)?;
-        let message = self.calls.read(&call.input, &text).map_err(to_status)?;
-        drop((text, permit));
+        let (gateway, input) = (Arc::clone(self), call.input.clone());
+        let message = offload::if_large(text.len(), move || {
+            let _permit = permit;
+            gateway.calls.read(&input, &text).map_err(to_status)
+        });
+        let message = message.await?;
         let request = request::grpc(parts, &message).map_err(to_status)?;
         let Ok(response) = inner.oneshot(request).await;
         match form {
-            ResponseFormat::One => unary::to_json(&self.calls, &call, response).await,
+            ResponseFormat::One => unary::to_json(Arc::clone(self), call, response).await,
             _ => Ok(stream::to_json_stream(Arc::clone(self), call, form, response)),
         }
     }

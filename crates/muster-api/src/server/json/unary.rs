@@ -1,16 +1,22 @@
 //! Converts the response of a unary call to JSON.
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use http_body_util::BodyExt;
 use tonic::Status;
 use tonic::codegen::http::header::{self, HeaderMap, HeaderName, HeaderValue};
 
-use super::HttpResponse;
-use super::calls::{Call, Calls};
+use super::calls::Call;
 use super::request::HEADER;
+use super::{HttpResponse, JsonGateway, offload};
 use crate::server::status::to_status;
 
-pub(super) async fn to_json(calls: &Calls, call: &Call, response: HttpResponse) -> Result<HttpResponse, Status> {
+pub(super) async fn to_json(
+    gateway: Arc<JsonGateway>,
+    call: Call,
+    response: HttpResponse,
+) -> Result<HttpResponse, Status> {
     let (mut parts, body) = response.into_parts();
     let whole = body
         .collect()
@@ -20,10 +26,13 @@ pub(super) async fn to_json(calls: &Calls, call: &Call, response: HttpResponse) 
         return Err(status);
     }
     let bytes = whole.to_bytes();
-    let message = bytes
-        .get(HEADER..)
-        .ok_or_else(|| Status::unknown("the call finished without a response"))?;
-    let text = calls.write(&call.output, message).map_err(to_status)?;
+    let text = offload::if_large(bytes.len(), move || {
+        let message = bytes
+            .get(HEADER..)
+            .ok_or_else(|| Status::unknown("the call finished without a response"))?;
+        gateway.calls.write(&call.output, message).map_err(to_status)
+    });
+    let text = text.await?;
     remove_grpc_headers(&mut parts.headers);
     parts
         .headers
