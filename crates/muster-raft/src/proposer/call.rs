@@ -225,10 +225,16 @@ impl Call {
         self.weight() * self.cost / self.bytes.max(1)
     }
 
-    /// Returns true if both calls add jobs for the same tenant.
-    pub(crate) fn shares_tenant_with(&self, other: &Self) -> bool {
-        let tenants: HashSet<_> = new_jobs(&other.commands).map(|(tenant, _)| tenant).collect();
-        new_jobs(&self.commands).any(|(tenant, _)| tenants.contains(tenant))
+    /// Returns true if this call may go before an `earlier` one in the same queue. A small forwarded group overtakes a
+    /// flood unless they have a tenant in common, so each tenant's jobs keep their order.
+    pub(crate) fn may_overtake(&self, earlier: &Self, flood_jobs: Option<usize>) -> bool {
+        let is_other_tenant = || {
+            let tenants: HashSet<_> = new_jobs(&self.commands).map(|(tenant, _)| tenant).collect();
+            !new_jobs(&earlier.commands).any(|(tenant, _)| tenants.contains(tenant))
+        };
+        self.forwarded
+            && flood_jobs.is_some_and(|limit| earlier.is_flood(limit) && self.weight() <= limit)
+            && is_other_tenant()
     }
 
     /// Returns true if the caller is no longer waiting.

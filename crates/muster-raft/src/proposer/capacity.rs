@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::Proposer;
 use super::call::{Call, Full, Group};
 use super::entry;
-use super::waiting::Line;
 use crate::resources::disk_space;
 use crate::resources::memory::Memory;
 use crate::status::leadership::CurrentLeader;
@@ -98,9 +97,9 @@ impl Proposer {
     }
 
     /// On the leader, returns the reason to reject new jobs if the oldest call in the same line of the fair queue has
-    /// waited longer than `lag_max`.
-    pub(super) fn late(&self, line: Line) -> Option<Full> {
-        let waited = self.waiting.since(line)?.elapsed();
+    /// waited longer than `lag_max`, and `call` cannot overtake it.
+    pub(super) fn late(&self, call: &Call, flood_jobs: Option<usize>) -> Option<Full> {
+        let waited = self.waiting.since(call, flood_jobs)?.elapsed();
         let lag_max = self.options.lag_max;
         let leads = matches!(*self.lead.borrow(), CurrentLeader::Me { .. });
         (late(waited, self.applied_at.map(|at| at.elapsed()), lag_max) && leads)
@@ -148,8 +147,8 @@ mod tests {
 
     use super::*;
     use crate::error::{ProposeError, Waits};
-    use crate::proposer::CallResult;
     use crate::proposer::call::testing;
+    use crate::proposer::{CallResult, Line};
     use crate::resources::memory::LIMIT_MIN;
     use crate::resources::shares::Shareholder;
 

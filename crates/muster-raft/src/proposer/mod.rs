@@ -183,22 +183,18 @@ impl Proposer {
     }
 
     fn enqueue(&mut self, call: Call) {
+        self.flood_limit.on_arrived(&call);
+        let flood_jobs = self.flood_limit.jobs(call.since);
         if call.has_new_jobs()
             && call.status.certain()
-            && let Some(full) = self.late(call.line)
+            && let Some(full) = self.late(&call, flood_jobs)
         {
             capacity::count_refused("late");
             call.refuse(full);
             return;
         }
-        self.flood_limit.on_arrived(&call);
         self.linger.on_arrived(linger::items(&call.commands));
-        match self.flood_limit.jobs(call.since) {
-            Some(limit) if call.forwarded && call.has_new_jobs() && call.weight() <= limit => {
-                self.waiting.push_before_floods(call, limit);
-            }
-            _ => self.waiting.push(call),
-        }
+        self.waiting.push_before_floods(call, flood_jobs);
     }
 
     /// Returns calls to the front of the proposal queue for a retry, preserving their order.

@@ -104,18 +104,18 @@ impl Waiting {
         self.commands
     }
 
-    pub(super) fn push(&mut self, call: Call) {
-        self.commands += call.count;
-        self.join(&call).push_back(call);
+    #[cfg(test)]
+    fn push(&mut self, call: Call) {
+        self.push_before_floods(call, None);
     }
 
-    /// Adds a small group that a follower forwarded. It overtakes that follower's groups with more than `flood_jobs` jobs,
-    /// unless it has a tenant in common with them, so each tenant's jobs keep their order.
-    pub(super) fn push_before_floods(&mut self, call: Call, flood_jobs: usize) {
+    /// Adds a call to its queue, before the floods that it [may overtake](Call::may_overtake).
+    pub(super) fn push_before_floods(&mut self, call: Call, flood_jobs: Option<usize>) {
         self.commands += call.count;
         let calls = self.join(&call);
-        let may_overtake = |earlier: &Call| earlier.is_flood(flood_jobs) && !earlier.shares_tenant_with(&call);
-        let position = calls.iter().rposition(|earlier| !may_overtake(earlier));
+        let position = calls
+            .iter()
+            .rposition(|earlier| !call.may_overtake(earlier, flood_jobs));
         calls.insert(position.map_or(0, |position| position + 1), call);
     }
 
@@ -254,13 +254,18 @@ impl Waiting {
         }
     }
 
-    /// Returns the time at which the first call in the queue `line` started waiting, or `None` if that queue is empty.
-    pub(super) fn since(&self, line: Line) -> Option<Instant> {
-        let line = match line {
+    /// Returns the time since which the first call in the queue of `call` has been waiting, not counting the floods that
+    /// `call` may overtake.
+    pub(super) fn since(&self, call: &Call, flood_jobs: Option<usize>) -> Option<Instant> {
+        let line = match call.line {
             Line::Others => &self.others,
             Line::Jobs(holder) => self.lines.get(&holder)?,
         };
-        line.calls.front().map(|call| call.since)
+        let first = line
+            .calls
+            .iter()
+            .find(|earlier| !call.may_overtake(earlier, flood_jobs));
+        first.map(|first| first.since)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Call> {
@@ -452,14 +457,17 @@ mod tests {
     async fn small_forwarded_group_overtakes_only_floods_of_other_tenants() {
         let group = |tenant, jobs| Call {
             commands: vec![testing::enqueue(tenant, 0); jobs],
+            forwarded: true,
             ..call(GREEDY, jobs)
         };
         let mut waiting = Waiting::default();
         waiting.push(group("first", 20));
         waiting.push(group("second", 30));
-        waiting.push_before_floods(group("quiet", 1), 10);
-        waiting.push_before_floods(group("other", 2), 10);
-        waiting.push_before_floods(group("first", 3), 10);
+        assert_eq!(waiting.since(&group("quiet", 1), Some(10)), None, "it is not late");
+        assert!(waiting.since(&group("first", 1), Some(10)).is_some());
+        waiting.push_before_floods(group("quiet", 1), Some(10));
+        waiting.push_before_floods(group("other", 2), Some(10));
+        waiting.push_before_floods(group("first", 3), Some(10));
         let sizes: Vec<_> = waiting.iter().map(|call| call.commands.len()).collect();
         assert_eq!(sizes, [1, 2, 20, 3, 30]);
         assert_eq!(waiting.next_line_jobs(), 56);
