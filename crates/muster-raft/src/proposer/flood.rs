@@ -90,6 +90,8 @@ impl FloodLimit {
 
 #[cfg(test)]
 mod tests {
+    use muster_core::{Command, CommandBatch, KindVersions, SessionId, SessionSpec, TenantSettings, WorkerClass};
+
     use super::*;
     use crate::proposer::Line;
     use crate::proposer::call::testing;
@@ -119,6 +121,69 @@ mod tests {
         tokio::time::advance(ACTIVE_FOR / 2).await;
         arrive(&mut limit, "noisy");
         assert_eq!(limit.jobs(Instant::now()), None);
+    }
+
+    /// Returns a state in which the tenant `running` has a running job, and the tenant `idle` has none.
+    fn core_with_running_job() -> Core {
+        let session = SessionId(1);
+        let kind = KindVersions {
+            kind: "k".into(),
+            min_version: 1,
+            max_version: 1,
+        };
+        let class = WorkerClass {
+            tenants: vec!["running".into()],
+            queues: Vec::new(),
+            kinds: vec![kind],
+            labels: Vec::new(),
+            slots: 1,
+            sqs_only: false,
+        };
+        let create = |name: &str| Command::SetTenant {
+            name: name.into(),
+            settings: TenantSettings::default(),
+            create_only: true,
+        };
+        let open = Command::OpenSession(Box::new(SessionSpec {
+            session,
+            node: 1,
+            worker: "worker".into(),
+            class,
+            ttl: 10_000,
+            proposed_after: 0,
+            confirms_starts: false,
+        }));
+        let credit = Command::Report {
+            session,
+            results: Vec::new(),
+            credit_total: 1,
+        };
+        let mut core = Core::new();
+        let batch = CommandBatch {
+            stamped_at: 1,
+            commands: vec![
+                create("running"),
+                create("idle"),
+                open,
+                credit,
+                testing::enqueue("running", 0),
+            ],
+            memory: None,
+        };
+        core.apply(1, batch);
+        assert_eq!(core.live().running, 1);
+        core
+    }
+
+    #[tokio::test]
+    async fn only_running_jobs_of_another_tenant_activate_limit() {
+        let core = core_with_running_job();
+        for (enqueuing, expected) in [("running", None), ("idle", Some(100))] {
+            let mut limit = FloodLimit::new(100);
+            arrive(&mut limit, enqueuing);
+            limit.check_running(&core, Instant::now());
+            assert_eq!(limit.jobs(Instant::now()), expected, "{enqueuing}");
+        }
     }
 
     #[tokio::test(start_paused = true)]
