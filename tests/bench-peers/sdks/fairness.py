@@ -1,8 +1,8 @@
 """Measures how soon a quiet tenant's jobs start while another tenant keeps the same worker busy.
 
-Run it with `scripts/bench-peers fairness`. Workers and servers have their default settings, except that Muster's workers
-serve all tenants. Celery and BullMQ have no tenants, so both producers use the default queue. The latency lasts from
-the time at which an enqueue was due until the handler starts.
+Run it with `scripts/bench-peers fairness`. Workers and servers have their default settings, except that Muster's
+workers serve all tenants. Celery and BullMQ have no tenants, so both producers use the default queue. The latency lasts
+from the time at which an enqueue was due until the handler starts.
 """
 
 import argparse
