@@ -36,7 +36,7 @@ pub(super) struct NoisyLoad {
     pub queue: String,
 }
 
-/// What the noisy tenant's process has done.
+/// The totals of the noisy tenant's process.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct NoisyTotals {
     pub jobs: u64,

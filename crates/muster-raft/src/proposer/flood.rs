@@ -63,7 +63,7 @@ impl FloodLimit {
         }
     }
 
-    /// Records whether a tenant is running jobs alongside the one that enqueued last. Its workers wait for commits too.
+    /// Records whether a tenant is running jobs alongside the last tenant to enqueue. Its workers wait for commits too.
     pub(super) fn check_running(&mut self, core: &Core, now: Instant) {
         let running = core.live().running;
         if running > 0
