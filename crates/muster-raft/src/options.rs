@@ -88,8 +88,8 @@ pub struct RaftOptions {
     /// The leader rejects a tenant's new jobs while the tenant's earlier jobs have been waiting to be proposed for
     /// longer than this. Default 1 s, at least 100 ms.
     pub lag_max: Duration,
-    /// While several tenants are active, those with more waiting jobs than this together have only this many in each log
-    /// entry. Slow commits raise the limit. Default 256, at least 1.
+    /// The number of waiting jobs above which a tenant counts as flooding. While another tenant is active, all floods
+    /// together get this many jobs per log entry. Slow commits raise the limit. Default 256, at least 1.
     pub flood_jobs: usize,
     /// The memory limit for live jobs in bytes. The smallest limit among the members applies. At least 16 MiB, or 0 for
     /// no limit. Default 0.
