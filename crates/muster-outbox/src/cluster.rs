@@ -11,6 +11,7 @@ use muster_client::direct::Connection;
 use muster_proto::v1;
 use muster_proto::v1::enqueue_result::Result as ItemResult;
 use muster_proto::v1::job_service_client::JobServiceClient;
+use tonic::metadata::MetadataValue;
 use tonic::{Code, ConnectError, Status};
 use tonic_types::StatusExt;
 
@@ -47,7 +48,9 @@ impl Node {
         };
         let mut request = self.connection.request(request);
         request.set_timeout(ENQUEUE_TIMEOUT);
-        request.metadata_mut().insert("muster-tenant", tenant);
+        let metadata = request.metadata_mut();
+        metadata.insert("muster-tenant", tenant);
+        metadata.insert("muster-divisible", MetadataValue::from_static("true"));
         let mut client = JobServiceClient::new(self.connection.channel()).max_decoding_message_size(20 << 20);
         let response = with_timeout(ENQUEUE_TIMEOUT, client.enqueue_many(request)).await;
         let results = response.map_err(|status| self.health.call_outcome(&status))?.results;

@@ -166,6 +166,7 @@ fn peer_messages_match_fixtures() {
             header: Some(header()),
             id: 5,
             batch: Bytes::from_static(b"a batch"),
+            divisible: false,
         },
     );
     message(

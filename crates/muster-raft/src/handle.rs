@@ -193,10 +193,15 @@ impl Raft {
     }
 
     /// Proposes independent commands and returns a result for each. The failure of one command does not affect the
-    /// others.
-    pub async fn propose_each(&self, commands: Vec<Command>, deadline: Instant) -> Vec<Result<Reply, ProposeError>> {
+    /// others. Unless `whole` is true, the leader may spread the jobs of a command that is not atomic over several entries.
+    pub async fn propose_each(
+        &self,
+        commands: Vec<Command>,
+        whole: bool,
+        deadline: Instant,
+    ) -> Vec<Result<Reply, ProposeError>> {
         self.0.parts.clients.record_call();
-        self.0.parts.submitter.submit_each(commands, deadline).await
+        self.0.parts.submitter.submit_each(commands, whole, deadline).await
     }
 
     /// Calls `f` with this node's applied state. No entries are applied while `f` runs, so it must be fast.

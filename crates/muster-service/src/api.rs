@@ -162,6 +162,7 @@ impl Api {
             access,
             deadline: deadline::of_call(&headers, self.call_timeout()),
             request: request_id::of_call(&headers)?,
+            is_divisible: headers.get("muster-divisible").is_some_and(|value| value == "true"),
         })
     }
 

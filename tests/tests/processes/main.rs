@@ -21,6 +21,7 @@ mod explain;
 mod extreme_input;
 mod failover;
 mod fetch;
+mod floods;
 mod full_disk;
 mod growth;
 mod identities;

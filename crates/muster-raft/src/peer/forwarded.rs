@@ -48,7 +48,7 @@ pub(super) fn serve(
             }
             let id = request.id;
             failpoint!("peer.propose.received");
-            match submit(&running, from, &request.batch) {
+            match submit(&running, from, &request) {
                 Ok(response) => {
                     let replies = replies.clone();
                     tokio::spawn(async move {
@@ -69,12 +69,16 @@ pub(super) fn serve(
     ReceiverStream::new(stream).boxed()
 }
 
-fn submit(running: &Running, from: NodeId, batch: &[u8]) -> Result<oneshot::Receiver<CallResult>, ProposeError> {
+fn submit(
+    running: &Running,
+    from: NodeId,
+    request: &wire::ProposeRequest,
+) -> Result<oneshot::Receiver<CallResult>, ProposeError> {
     let not_done = |reason: String| ProposeError::NotDone { reason };
     if !matches!(*running.lead.borrow(), CurrentLeader::Me { .. }) {
         return Err(not_done("this node is not the leader".to_owned()));
     }
-    let batch = muster_store::codec::decode_batch(batch).map_err(|err| not_done(err.to_string()))?;
+    let batch = muster_store::codec::decode_batch(&request.batch).map_err(|err| not_done(err.to_string()))?;
     let bytes = batch.commands.iter().map(Command::encoded_bytes).sum();
     let line = running.admission.line_of_node(from, &batch.commands);
     let permit = running
@@ -93,6 +97,7 @@ fn submit(running: &Running, from: NodeId, batch: &[u8]) -> Result<oneshot::Rece
         since: Instant::now(),
         deadline: Instant::now() + DEADLINE,
         forwarded: true,
+        whole: !request.divisible,
         sliced: None,
         permit: Some(permit),
     };

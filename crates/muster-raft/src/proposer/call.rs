@@ -156,6 +156,8 @@ pub(crate) struct Call {
     /// True if the call came from another node that regards this node as the leader. Such a call is never forwarded
     /// again.
     pub(crate) forwarded: bool,
+    /// True if each command must be stored in one log entry, even if it is not atomic.
+    pub(crate) whole: bool,
     /// Set once the leader has proposed a part of the commands.
     pub(crate) sliced: Option<Box<Sliced>>,
     /// The reserved capacity. A slice has none, because the rest of its call holds it.
@@ -352,6 +354,7 @@ pub(crate) mod testing {
             since: Instant::now(),
             deadline: Instant::now(),
             forwarded: false,
+            whole: false,
             sliced: None,
             permit: admission.admit(1, bytes, line).ok(),
         };

@@ -98,6 +98,7 @@ impl LeaderLink {
             header: Some(self.channels.header(self.leader)),
             id,
             batch,
+            divisible: !group.calls.iter().any(|call| call.whole),
         };
         failpoint!("proposal.forward.before_send");
         if stream.try_send(request).is_err() {

@@ -56,13 +56,13 @@ fn next_safe_cut(jobs: &[JobSpec], mut position: usize) -> usize {
 }
 
 /// Returns where the first `items` jobs end: after so many whole commands, and so many jobs of the next one. Returns
-/// `None` if nothing would remain.
-fn cut_point(commands: &mut [Command], mut items: usize) -> Option<(usize, usize)> {
+/// `None` if nothing would remain. With `keep_whole`, the point is never inside a command.
+fn cut_point(commands: &mut [Command], mut items: usize, keep_whole: bool) -> Option<(usize, usize)> {
     for (index, command) in commands.iter_mut().enumerate() {
         if items == 0 {
             return Some((index, 0));
         }
-        if let Some(jobs) = divisible(command)
+        if let Some(jobs) = divisible(command).filter(|_| !keep_whole)
             && let position = next_safe_cut(jobs, items)
             && position < jobs.len()
         {
@@ -79,7 +79,7 @@ impl Call {
     pub(super) fn cut_slice(&mut self, weight: usize) -> Option<Self> {
         let items = linger::items(&self.commands);
         let wanted = weight * items / self.weight().max(1);
-        let (whole, jobs) = cut_point(&mut self.commands, wanted.max(1))?;
+        let (whole, jobs) = cut_point(&mut self.commands, wanted.max(1), self.whole)?;
         let sliced = self.sliced.get_or_insert_with(|| {
             Box::new(Sliced {
                 commands: self.commands.clone(),

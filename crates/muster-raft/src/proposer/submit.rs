@@ -58,7 +58,7 @@ impl Submitter {
         // proposed.
         let admitted = parts.into_iter().map(|(commands, bytes)| self.admit(commands, bytes));
         let admitted: Vec<Admitted> = admitted.collect::<Result<_, _>>()?;
-        let pending = admitted.into_iter().map(|part| self.send(part, deadline));
+        let pending = admitted.into_iter().map(|part| self.send(part, false, deadline));
         let mut pending: Vec<Pending> = pending.collect::<Result<_, _>>()?;
         if let [_] = pending.as_slice() {
             let Some(only) = pending.pop() else {
@@ -73,6 +73,7 @@ impl Submitter {
     pub(crate) async fn submit_each(
         &self,
         commands: Vec<Command>,
+        whole: bool,
         deadline: Instant,
     ) -> Vec<Result<Reply, ProposeError>> {
         let admit = |command| {
@@ -81,7 +82,7 @@ impl Submitter {
         };
         let admitted: Vec<_> = commands.into_iter().map(admit).collect();
         // Send all calls without yielding, so that they can share one entry.
-        let pending = admitted.into_iter().map(|call| self.send(call?, deadline));
+        let pending = admitted.into_iter().map(|call| self.send(call?, whole, deadline));
         let pending: Vec<_> = pending.collect();
         let replies = pending
             .into_iter()
@@ -103,7 +104,7 @@ impl Submitter {
         })
     }
 
-    fn send(&self, admitted: Admitted, deadline: Instant) -> Result<Pending, ProposeError> {
+    fn send(&self, admitted: Admitted, whole: bool, deadline: Instant) -> Result<Pending, ProposeError> {
         let (reply, answer) = oneshot::channel();
         let status = Arc::new(ProposalStatus::default());
         let call = Call {
@@ -117,6 +118,7 @@ impl Submitter {
             since: Instant::now(),
             deadline,
             forwarded: false,
+            whole,
             sliced: None,
             permit: Some(admitted.permit),
         };
@@ -250,7 +252,7 @@ mod tests {
         let (submitter, mut calls) = submitter(|options| options.waiting_commands_max = 3);
         let commands = vec![Command::Tick; 5];
         let (results, ()) = tokio::join!(
-            submitter.submit_each(commands, Instant::now() + Duration::from_secs(5)),
+            submitter.submit_each(commands, false, Instant::now() + Duration::from_secs(5)),
             async {
                 let first = calls.recv().await.expect("three were sent");
                 first.fail("a reason");

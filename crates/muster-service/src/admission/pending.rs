@@ -11,20 +11,35 @@ use crate::errors::{Error, Violation};
 /// The result of enqueueing one job of a call: the accepted job, or the reason for its rejection.
 pub(crate) type Outcome = Result<Enqueued, Error>;
 
+/// What the caller of an enqueue expects of its jobs as a group.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Grouping {
+    /// All jobs are accepted, or none.
+    Atomic,
+    /// Each job is accepted or rejected on its own, but the jobs of a tenant share one log entry.
+    OneEntry,
+    /// The jobs may also be spread over several log entries.
+    Divisible,
+}
+
 /// The jobs of an enqueue call that have been neither accepted nor rejected yet, grouped by tenant, with their
 /// positions in the call.
 pub(crate) struct Pending {
-    pub(crate) all_or_nothing: bool,
+    pub(crate) grouping: Grouping,
     pub(crate) wanted: Vec<DuplicateQuery>,
     pub(crate) positions: Vec<usize>,
 }
 
 impl Pending {
+    pub(crate) fn is_atomic(&self) -> bool {
+        self.grouping == Grouping::Atomic
+    }
+
     /// Records each error as the outcome of its job and returns the remaining jobs. In an atomic enqueue, one error
     /// rejects all jobs.
     pub(crate) fn reject(self, errors: Vec<Option<Error>>, outcomes: &mut [Option<Outcome>]) -> Self {
         let first = errors.iter().position(Option::is_some);
-        let first = first.filter(|_| self.all_or_nothing).map(|at| self.positions[at]);
+        let first = first.filter(|_| self.is_atomic()).map(|at| self.positions[at]);
         let other = first.map(|position| {
             let item = u32::try_from(position).unwrap_or(u32::MAX);
             Error::Refused(Refusal::OtherItemRefused { item })
@@ -49,7 +64,7 @@ impl Pending {
     /// history was outdated and must be repeated.
     pub(crate) fn keep_unsearched(self, replies: Vec<Outcome>, outcomes: &mut [Option<Outcome>]) -> Self {
         let again = |reply: &Outcome| matches!(reply, Err(Error::Refused(Refusal::SearchHistoryAgain { .. })));
-        if self.all_or_nothing && replies.iter().any(again) {
+        if self.is_atomic() && replies.iter().any(again) {
             return self;
         }
         let mut rest = Self {

@@ -46,7 +46,7 @@ fn capacity_errors(core: &Core, pending: &Pending, now: Timestamp, memory: Memor
     let mut errors = Vec::new();
     let mut before = 0;
     for part in parts {
-        if let Some(found) = tenant_capacity_errors(core, part, pending.all_or_nothing, now, memory) {
+        if let Some(found) = tenant_capacity_errors(core, part, pending.is_atomic(), now, memory) {
             errors.resize(before, None);
             errors.extend(found);
         }

@@ -36,7 +36,7 @@ pub type Frames<T> = ResponseStream<T>;
 pub struct CallContext {
     /// The result of [`Guard::admit`](guard::Guard::admit) for this RPC.
     pub access: Access,
-    /// The optional headers `grpc-timeout`, `muster-request-id` and `user-agent`. Other headers are ignored.
+    /// The optional headers `grpc-timeout`, `muster-request-id`, `muster-divisible` and `user-agent`. Others are ignored.
     pub headers: HeaderMap,
 }
 
@@ -47,4 +47,6 @@ pub(crate) struct Caller {
     pub(crate) deadline: Instant,
     /// Identifies a call that changes state. A retry can carry the same id.
     pub(crate) request: RequestId,
+    /// True if the caller allows `EnqueueMany` to store its jobs in several log entries.
+    pub(crate) is_divisible: bool,
 }

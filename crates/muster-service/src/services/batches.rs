@@ -8,7 +8,7 @@ use muster_proto::v1;
 use muster_store::StateStore;
 use tokio::time::Instant;
 
-use crate::admission::pending::check_size;
+use crate::admission::pending::{Grouping, check_size};
 use crate::api::{Api, unexpected};
 use crate::bounds::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, TITLE_BYTES_MAX};
 use crate::caller::Caller;
@@ -119,7 +119,7 @@ impl Api {
             spec.put_in_batch(batch, Entrance::Attempt(lease));
         };
         let outcomes = self
-            .accept_with(&caller.access, caller.deadline, request.jobs, true, adopt)
+            .accept_with(&caller.access, caller.deadline, request.jobs, Grouping::Atomic, adopt)
             .await?;
         let mut jobs = Vec::with_capacity(outcomes.len());
         for (at, outcome) in outcomes.into_iter().enumerate() {

@@ -143,7 +143,9 @@ class Connection:
         nodes, name = self.nodes, type(request).__name__
         writes = not name.startswith(_READS)
         identified = writes and not name.startswith(_SELF_IDENTIFYING)
-        request_id = (("muster-request-id", check.new_id()),) if identified else ()
+        metadata = (("muster-request-id", check.new_id()),) if identified else ()
+        if name == "EnqueueManyRequest":
+            metadata = (("muster-divisible", "true"),)
         attempt_timeout = wait or self.config.attempt_timeout + request.ByteSize() // _SLOWEST_BYTES_PER_SECOND
         failure = _status.unreachable("the timeout expired before a node could be contacted")
         maybe_done, retries = False, 0
@@ -161,7 +163,7 @@ class Connection:
             try:
                 method = channel.method(type(request), response)
                 result = yield Call(
-                    method, request, timeout, self.config.metadata(tenant) + request_id, bool(wait) and not writes
+                    method, request, timeout, self.config.metadata(tenant) + metadata, bool(wait) and not writes
                 )
             except grpc.RpcError as error:
                 failure = _status.of_rpc(error, node.address)

@@ -11,6 +11,8 @@ export interface CallOptions {
   signal?: AbortSignal;
   /** Do not retry if a quota, the backlog, the memory or the disks are full. */
   failIfFull?: boolean;
+  /** Allow the cluster to store the request's jobs in several log entries. */
+  divisible?: boolean;
 }
 
 export type Request<M extends DescMethod> = MessageJsonType<M["input"]>;

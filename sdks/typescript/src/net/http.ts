@@ -120,6 +120,7 @@ export class Http {
     const extra = {
       "connect-timeout-ms": String(time),
       ...(requestId !== undefined && { "muster-request-id": requestId }),
+      ...(options.divisible && { "muster-divisible": "true" }),
     };
     const timeout = new Timeout(time + GRACE, this.closed, options.signal);
     try {

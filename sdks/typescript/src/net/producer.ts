@@ -186,6 +186,7 @@ export class Producer {
     try {
       response = (await this.http.attempt(JobService.method.enqueueMany, body, items[0].retries.timeLeft, {
         tenant: this.tenant,
+        divisible: true,
       })) as EnqueueManyResponseJson;
     } catch (error) {
       failure = error as Failure;

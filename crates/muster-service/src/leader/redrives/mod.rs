@@ -262,7 +262,7 @@ impl Api {
             if commands.is_empty() {
                 continue;
             }
-            let answers = self.raft().propose_each(commands, deadline).await;
+            let answers = self.raft().propose_each(commands, true, deadline).await;
             for (visit, answer) in due.iter_mut().zip(answers) {
                 match answer {
                     Ok(Reply::Refused(Refusal::SearchHistoryAgain { .. })) => {}

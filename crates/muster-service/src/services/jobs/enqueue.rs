@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use crate::admission::duplicates::{self, DuplicateQuery};
 use crate::admission::level::new_enqueue_option;
 use crate::admission::owners::check_one_owner;
-use crate::admission::pending::{Outcome, Pending, check_size, count_accepted};
+use crate::admission::pending::{Grouping, Outcome, Pending, check_size, count_accepted};
 use crate::admission::quota::count_rejected;
 use crate::api::{Api, unexpected};
 use crate::caller::Caller;
@@ -29,7 +29,9 @@ impl Api {
         let Some(job) = request.job else {
             return Err(Violation::new(Reason::FieldRequired, "job", "absent", "a job").into());
         };
-        let mut outcomes = self.accept(&caller.access, caller.deadline, vec![job], false).await?;
+        let mut outcomes = self
+            .accept(&caller.access, caller.deadline, vec![job], Grouping::Divisible)
+            .await?;
         match outcomes.pop() {
             Some(Ok(job)) => Ok(v1::EnqueueResponse {
                 job: Some(convert::enqueued(&job)),
@@ -45,8 +47,13 @@ impl Api {
         request: v1::EnqueueManyRequest,
     ) -> Result<v1::EnqueueManyResponse, Error> {
         check_size("jobs", &request.jobs)?;
+        let grouping = match (request.all_or_nothing, caller.is_divisible) {
+            (true, _) => Grouping::Atomic,
+            (false, true) => Grouping::Divisible,
+            (false, false) => Grouping::OneEntry,
+        };
         let outcomes = self
-            .accept(&caller.access, caller.deadline, request.jobs, request.all_or_nothing)
+            .accept(&caller.access, caller.deadline, request.jobs, grouping)
             .await?;
         Ok(v1::EnqueueManyResponse {
             results: outcomes.into_iter().map(result).collect(),
@@ -60,10 +67,9 @@ impl Api {
         caller: &Access,
         deadline: Instant,
         jobs: Vec<v1::JobSpec>,
-        all_or_nothing: bool,
+        grouping: Grouping,
     ) -> Result<Vec<Outcome>, Error> {
-        self.accept_with(caller, deadline, jobs, all_or_nothing, |_, _| {})
-            .await
+        self.accept_with(caller, deadline, jobs, grouping, |_, _| {}).await
     }
 
     /// Like `accept`, but applies `amend` to each job and its position after validation.
@@ -72,9 +78,10 @@ impl Api {
         caller: &Access,
         deadline: Instant,
         jobs: Vec<v1::JobSpec>,
-        all_or_nothing: bool,
+        grouping: Grouping,
         amend: impl Fn(usize, &mut JobSpec),
     ) -> Result<Vec<Outcome>, Error> {
+        let all_or_nothing = grouping == Grouping::Atomic;
         if all_or_nothing {
             check_one_owner(&jobs, &caller.tenant)?;
         }
@@ -118,7 +125,7 @@ impl Api {
         }
         let (wanted, positions) = wanted.into_iter().unzip();
         let pending = Pending {
-            all_or_nothing,
+            grouping,
             wanted,
             positions,
         };
@@ -209,11 +216,12 @@ impl Api {
         let parts: Vec<&[DuplicateQuery]> = pending.wanted.chunk_by(|a, b| a.tenant == b.tenant).collect();
         let command = |part: &&[DuplicateQuery]| Command::EnqueueMany {
             jobs: part.iter().map(|wanted| wanted.spec.clone()).collect(),
-            all_or_nothing: pending.all_or_nothing,
+            all_or_nothing: pending.is_atomic(),
         };
+        let whole = pending.grouping == Grouping::OneEntry;
         let replies = self
             .raft()
-            .propose_each(parts.iter().map(command).collect(), deadline)
+            .propose_each(parts.iter().map(command).collect(), whole, deadline)
             .await;
         let mut outcomes = Vec::with_capacity(pending.wanted.len());
         for (part, reply) in parts.iter().zip(replies) {
@@ -260,7 +268,7 @@ impl Api {
         let (wanted, found) = duplicates::search(self.history(), now, pending.wanted).await?;
         // In an atomic enqueue, one conflict rejects all jobs and nothing is proposed.
         let conflict = found.iter().position(|found| matches!(found, Some(Err(_))));
-        let reject_all = conflict.filter(|_| pending.all_or_nothing);
+        let reject_all = conflict.filter(|_| pending.grouping == Grouping::Atomic);
         let mut rest = Pending {
             wanted: Vec::with_capacity(wanted.len()),
             positions: Vec::new(),
@@ -320,7 +328,7 @@ pub(crate) fn result(outcome: Outcome) -> v1::EnqueueResult {
 mod tests {
     use super::*;
 
-    fn pending(all_or_nothing: bool) -> Pending {
+    fn pending(grouping: Grouping) -> Pending {
         let wanted = |_| {
             let mut context = Context::new(0, 0);
             context.use_tenant(&"acme".into(), 1);
@@ -335,7 +343,7 @@ mod tests {
             )
         };
         Pending {
-            all_or_nothing,
+            grouping,
             wanted: (0..3).map(wanted).collect(),
             // The first job of the call already has an outcome.
             positions: vec![1, 2, 3],
@@ -346,11 +354,11 @@ mod tests {
     fn early_rejection_affects_other_jobs_only_when_atomic() {
         let refusals = || vec![None, Some(Error::Stopping), None];
         let mut outcomes = vec![None, None, None, None];
-        let rest = pending(false).reject(refusals(), &mut outcomes);
+        let rest = pending(Grouping::OneEntry).reject(refusals(), &mut outcomes);
         assert_eq!((rest.wanted.len(), rest.positions), (2, vec![1, 3]));
         assert!(outcomes[2].is_some() && outcomes[1].is_none());
         let mut outcomes = vec![None, None, None, None];
-        let rest = pending(true).reject(refusals(), &mut outcomes);
+        let rest = pending(Grouping::Atomic).reject(refusals(), &mut outcomes);
         assert!(rest.wanted.is_empty());
         let Some(Err(Error::Refused(refusal))) = &outcomes[3] else {
             panic!("{:?}", outcomes[3])

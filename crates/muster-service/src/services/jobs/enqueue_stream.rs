@@ -5,7 +5,7 @@ use muster_proto::v1;
 use tokio::time::Instant;
 use tokio_stream::Stream;
 
-use crate::admission::pending::check_size;
+use crate::admission::pending::{Grouping, check_size};
 use crate::api::Api;
 use crate::bounds::STREAM_FRAMES_MAX;
 use crate::caller::access::Access;
@@ -59,7 +59,7 @@ impl Api {
         let started = Instant::now();
         let number = frame.jobs.len();
         let deadline = deadline::of_message(frame.timeout, self.call_timeout());
-        let results = match self.accept(access, deadline, frame.jobs, false).await {
+        let results = match self.accept(access, deadline, frame.jobs, Grouping::Divisible).await {
             Ok(outcomes) => outcomes.into_iter().map(result).collect(),
             // A frame error applies to every job in the frame.
             Err(error) => vec![result(Err(error)); number],

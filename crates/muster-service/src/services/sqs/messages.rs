@@ -13,7 +13,7 @@ use serde::de::IgnoredAny;
 use tokio::time::Instant;
 
 use super::{SqsCall, SqsCallKind, derive_id};
-use crate::admission::pending::Outcome;
+use crate::admission::pending::{Grouping, Outcome};
 use crate::api::unexpected;
 use crate::bounds::{MESSAGE_BYTES_MAX, SESSION_TTL_DEFAULT, WORKER_NAME_BYTES_MAX};
 use crate::convert;
@@ -58,7 +58,11 @@ impl SqsCall {
                 spec.extras.get_or_insert_default().sqs = Some(Box::new(fields[position].clone()));
             };
             let (access, deadline) = (&self.caller.access, self.caller.deadline);
-            let mut sent = all_or_cause(self.api.accept_with(access, deadline, jobs, true, amend).await?)?;
+            let mut sent = all_or_cause(
+                self.api
+                    .accept_with(access, deadline, jobs, Grouping::Atomic, amend)
+                    .await?,
+            )?;
             for duplicate in sent.iter_mut().filter(|job| queue.is_fifo() && job.sequence == 0) {
                 let original = self.api.find(self.tenant, duplicate.job, deadline).await;
                 duplicate.sequence = original.map_or(0, |row| row.sequence);

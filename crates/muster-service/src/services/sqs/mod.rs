@@ -155,6 +155,7 @@ impl Api {
             access,
             deadline,
             request: RequestId(id),
+            is_divisible: false,
         };
         Ok(SqsCall {
             api: self.clone(),
