@@ -65,13 +65,14 @@ impl Args {
     }
 
     /// Returns the benchmark scenarios in the order in which they run. Draining is first, so that its queue is filled
-    /// before other scenarios have left data behind.
+    /// before other scenarios have left data behind. Latency is measured before the saturating loads, whose flushes and
+    /// compactions continue after they end.
     pub fn loads(&self) -> Vec<Load> {
         vec![
             Load::Drain,
+            Load::Paced(500),
             Load::EndToEnd(64),
             Load::EndToEnd(1_024),
-            Load::Paced(500),
             Load::Enqueue(1),
             Load::Enqueue(64),
             Load::Enqueue(1_024),
