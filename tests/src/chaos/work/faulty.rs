@@ -19,6 +19,9 @@ use crate::chaos::world::World;
 
 /// The number of slots of a worker that misbehaves on request.
 const CONCURRENCY: u32 = 24;
+/// How long a report is held back if no node announces the loss of its lease, as happens after the session has changed.
+/// Every election extends the attempt's timeout, so a shorter fixed delay often ends while the lease is still valid.
+const DELAY_MAX: Duration = Duration::from_secs(10);
 
 /// An instruction that makes a test worker misbehave or stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -258,6 +261,9 @@ impl WorkerTask {
             self.on_ack(&ack);
         }
         for stop in frame.stops {
+            for (due, ..) in self.late.iter_mut().filter(|(_, held, _)| held.fence == stop.fence) {
+                *due = Instant::now();
+            }
             let Some(running) = self.running.get(&stop.fence) else {
                 continue;
             };
@@ -321,8 +327,7 @@ impl WorkerTask {
         };
         self.credits += slots;
         if self.is_instructed(Instruction::Delay) && self.late.len() < 3 {
-            // The delay is longer than any attempt timeout.
-            self.late.push((Instant::now() + Duration::from_secs(5), attempt, how));
+            self.late.push((Instant::now() + DELAY_MAX, attempt, how));
             return true;
         }
         let copies = if self.is_instructed(Instruction::Repeat) { 2 } else { 1 };
