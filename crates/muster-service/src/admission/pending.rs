@@ -11,7 +11,7 @@ use crate::errors::{Error, Violation};
 /// The result of enqueueing one job of a call: the accepted job, or the reason for its rejection.
 pub(crate) type Outcome = Result<Enqueued, Error>;
 
-/// What the caller of an enqueue expects of its jobs as a group.
+/// The guarantee that an enqueue call gives for its jobs as a group.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Grouping {
     /// All jobs are accepted, or none.
