@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::{AbortHandle, Abortable, BoxFuture};
 use muster_proto::v1;
 use muster_proto::v1::worker_service_client::WorkerServiceClient;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
-use tokio::task::AbortHandle;
 use tracing::{Instrument, Span};
 
 use super::context::Context;
@@ -38,6 +38,8 @@ pub(super) struct FinishedAttempt {
 pub(super) struct Launcher {
     runtime: Handle,
     counters: Arc<Counters>,
+    /// The attempts that the next call of [`Self::spawn_queued`] starts.
+    queued: Mutex<Vec<BoxFuture<'static, ()>>>,
     finished: Mutex<Vec<FinishedAttempt>>,
     wake: Notify,
 }
@@ -69,12 +71,14 @@ impl Launcher {
         Arc::new(Self {
             runtime,
             counters,
+            queued: Mutex::default(),
             finished: Mutex::default(),
             wake: Notify::new(),
         })
     }
 
-    pub(super) fn launch(
+    /// Prepares the task of an attempt, which starts with the next call of [`Self::spawn_queued`].
+    pub(super) fn queue(
         self: &Arc<Self>,
         handler: Arc<Registered>,
         payload: v1::Payload,
@@ -101,7 +105,25 @@ impl Launcher {
             // Yield so that other attempts that are about to finish can be reported in the same frame.
             tokio::task::yield_now().await;
         };
-        self.runtime.spawn(task.instrument(span)).abort_handle()
+        let (handle, registration) = AbortHandle::new_pair();
+        let task = Abortable::new(task.instrument(span), registration).map(drop);
+        self.queued.lock().push(Box::pin(task));
+        handle
+    }
+
+    /// Spawns the queued attempts. Every spawn from the worker's thread may have to wake a thread of the handlers'
+    /// runtime, so several attempts are passed to a single task that spawns them there.
+    pub(super) fn spawn_queued(&self) {
+        let mut tasks = std::mem::take(&mut *self.queued.lock());
+        if tasks.len() > 1 {
+            self.runtime.spawn(async move {
+                for task in tasks {
+                    tokio::spawn(task);
+                }
+            });
+        } else if let Some(task) = tasks.pop() {
+            self.runtime.spawn(task);
+        }
     }
 
     /// Waits until an attempt has finished. Cancel-safe.

@@ -21,6 +21,11 @@ impl Pool {
     /// Starts waiting jobs in order while slots are free. A job that needs more slots than the worker has runs alone. A
     /// job is skipped until the handler of its earlier attempt has stopped.
     pub(super) fn start_waiting(&mut self) {
+        self.queue_waiting();
+        self.launcher.spawn_queued();
+    }
+
+    fn queue_waiting(&mut self) {
         self.isolated
             .retain(|fence| self.leases.contains_key(fence) || self.running.contains_key(fence));
         if self.blocked {
@@ -69,7 +74,7 @@ impl Pool {
         self.counters.running.fetch_add(1, Ordering::Relaxed);
         let running = Running {
             blocking: handler.blocking,
-            task: self.launcher.launch(handler, next.payload, context.clone()),
+            task: self.launcher.queue(handler, next.payload, context.clone()),
             context,
             session: next.session,
             slots,

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures_util::future::AbortHandle;
 use muster_proto::v1;
 use muster_proto::v1::attempt_report::Outcome;
 use tokio::runtime::Handle;
-use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::attempt::Launcher;
