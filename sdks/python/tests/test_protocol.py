@@ -14,7 +14,7 @@ from muster._proto import admin_pb2, jobs_pb2
 class Node(grpc.GenericRpcHandler):
     def __init__(self):
         self.status = admin_pb2.GetStatusResponse(cluster_id="a", node_id=1, leader_id=1)
-        self.script, self.requests = [], []
+        self.script, self.requests, self.headers = [], [], []
         self.server = grpc.server(ThreadPoolExecutor(8), [self])
         self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
         self.server.start()
@@ -28,6 +28,7 @@ class Node(grpc.GenericRpcHandler):
 
     def enqueue(self, request, context):
         self.requests.append(request)
+        self.headers.append(dict(context.invocation_metadata()))
         return self.script.pop(0) if self.script else jobs_pb2.EnqueueResponse(job={"id": request.job.id})
 
     def client(self):
@@ -49,6 +50,12 @@ def test_bulk_enqueue_resends_only_the_jobs_that_can_be_retried(node):
     node.script = [jobs_pb2.EnqueueManyResponse(results=results) for results in ([accepted, full], [accepted])]
     assert len(node.client().enqueue_many([muster.NewJob("a")] * 2)) == 2
     assert list(node.requests[1].jobs) == [node.requests[0].jobs[1]]
+
+
+def test_bulk_enqueue_may_be_divided(node):
+    node.script = [jobs_pb2.EnqueueManyResponse(results=[{"job": {"id": "x"}}] * 2)]
+    node.client().enqueue_many([muster.NewJob("a")] * 2)
+    assert node.headers[0]["muster-divisible"] == "true"
 
 
 @pytest.mark.parametrize("hint", ["leader", "silent", "other cluster", "ignored"])

@@ -30,6 +30,7 @@ describe("network faults", () => {
     const server = createServer(async (request, response) => {
       const call = {
         method: request.url.slice("/muster.v1.".length),
+        headers: request.headers,
         body: JSON.parse(await text(request)),
         at: performance.now(),
       };
@@ -61,6 +62,12 @@ describe("network faults", () => {
     await Promise.all(Array.from({ length: 50 }, (_, index) => muster.enqueue(job, index)));
     await muster.enqueue(job, 50);
     assert.deepEqual([...new Set(calls.map(({ body }) => body.jobs.length))], [50, 1]);
+  });
+
+  test("a bulk enqueue may be divided", async (t) => {
+    const { muster, calls } = await proxy(t, (forward) => forward());
+    await muster.enqueueMany([job.with(1), job.with(2)]);
+    assert.equal(calls[0].headers["muster-divisible"], "true");
   });
 
   test("only the jobs that were turned away are retried, after the requested delay", async (t) => {
