@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from cluster import Cluster, request
+from cluster import Cluster, port_of, request
 from harness import WorkerProcess
 from queues import Queue, bodies, error_of
 from tenant import Tenant
@@ -62,6 +62,22 @@ def test_request_can_have_8_mib(cluster, tenant, queue):
     }
     status, body = request(cluster.sqs_ports[1], "POST", "/", b"", headers)
     assert (status, json.loads(body)["__type"]) == (413, "com.amazonaws.sqs#RequestEntityTooLargeException")
+
+
+@pytest.mark.parametrize("connection", ["keep-alive", "close"])
+@pytest.mark.parametrize("api", ["sqs", "json"])
+def test_request_that_is_rejected_while_it_is_sent_gets_a_response(tenant, api, connection):
+    cluster, headers = tenant.cluster, {"connection": connection}
+    # The body is larger than the limits of both APIs, and than the buffers of a socket.
+    body = b" " * (32 * MIB)
+    if api == "sqs":
+        headers["x-amz-target"] = "AmazonSQS.SendMessage"
+        _, response = request(cluster.sqs_ports[1], "POST", "/", body, headers)
+        assert b"MissingAuthenticationToken" in response
+    else:
+        headers["authorization"] = f"Bearer {tenant.key['MUSTER_KEY']}"
+        _, response = request(port_of(cluster.addresses[1]), "POST", "/muster.v1.JobService/Enqueue", body, headers)
+        assert b"REQUEST_TOO_LARGE" in response
 
 
 def test_message_can_have_1_mib(queue):

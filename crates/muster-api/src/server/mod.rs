@@ -9,6 +9,7 @@ pub(crate) mod json;
 mod reflection;
 mod status;
 pub(crate) mod transport_errors;
+mod unread_body;
 mod watch_endpoints;
 
 use std::sync::Arc;
@@ -28,9 +29,11 @@ use tokio::task::JoinHandle;
 use tonic::service::Routes;
 use tonic::transport::server::{Connected, Router};
 use tonic::transport::{self, Server};
+use tower::layer::util::{Identity, Stack};
 
 use crate::server::auth::AuthMiddleware;
 use crate::server::json::JsonLayer;
+use crate::server::unread_body::DiscardLayer;
 
 /// The HTTP/2 flow-control window of one stream, which is large enough for one message of an enqueue stream.
 const STREAM_WINDOW: u32 = 4 << 20;
@@ -43,6 +46,9 @@ const SILENCE: Duration = Duration::from_secs(20);
 /// The age at which a TLS connection stops accepting new calls, so that clients reconnect with the current
 /// certificates. Open streams continue.
 const AGE_MAX: Duration = Duration::from_hours(1);
+
+/// The middleware that all listeners share.
+type Layers = Stack<DiscardLayer, Identity>;
 
 /// The listeners on which a node serves clients.
 pub struct Listeners {
@@ -167,7 +173,7 @@ impl Services {
     }
 
     /// Builds the router for one listener. `local` is true for the Unix socket in the data directory.
-    fn router(&self, local: bool, age_max: Option<Duration>) -> Router {
+    fn router(&self, local: bool, age_max: Option<Duration>) -> Router<Layers> {
         let auth = AuthMiddleware::new(self.service.guard(), &self.json, local);
         let calls = self.routes.clone().layer(auth);
         // The dashboard's pages are public, and prompt for a key themselves.
@@ -177,7 +183,7 @@ impl Services {
 }
 
 /// Returns a gRPC server builder with the API's flow-control, keepalive and connection age settings.
-fn server(age_max: Option<Duration>) -> Server {
+fn server(age_max: Option<Duration>) -> Server<Layers> {
     let server = Server::builder();
     let server = match age_max {
         Some(age) => server.max_connection_age(age),
@@ -191,6 +197,7 @@ fn server(age_max: Option<Duration>) -> Server {
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(NEVER))
         .http2_max_pending_accept_reset_streams(Some(CANCELLED_MAX))
+        .layer(unread_body::layer())
 }
 
 #[cfg(test)]
