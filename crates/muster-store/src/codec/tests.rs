@@ -146,7 +146,14 @@ fn key() -> impl Strategy<Value = RowKey> {
 
 fn row() -> impl Strategy<Value = Row> {
     let numbers = (any::<u64>(), any::<u64>(), any::<u128>(), any::<bool>(), name());
-    (0_usize..11, numbers, any::<proptest::sample::Index>()).prop_map(|(at, (a, b, c, flag, name), state)| {
+    let samples = [
+        samples::rows(),
+        samples::operations::rows(),
+        samples::steps::rows(),
+        samples::sqs::rows(),
+    ];
+    let sample = proptest::sample::select(samples.concat());
+    (sample, numbers, any::<proptest::sample::Index>()).prop_map(|((_, mut row), (a, b, c, flag, name), state)| {
         let states = [
             JobState::Scheduled,
             JobState::Running,
@@ -155,15 +162,6 @@ fn row() -> impl Strategy<Value = Row> {
             JobState::Expired,
         ];
         let state = *state.get(&states);
-        let mut row = [
-            samples::rows(),
-            samples::operations::rows(),
-            samples::steps::rows(),
-            samples::sqs::rows(),
-        ]
-        .concat()
-        .swap_remove(at)
-        .1;
         match &mut row {
             Row::Meta(row) => (row.cluster, row.now, row.next_fleet) = (c, a, b),
             Row::Tenant(row) => (row.id, row.shares[0].tag, row.name) = (TenantId(a), b, name),
