@@ -52,6 +52,14 @@ class Queue:
     def send(self, body: str, **parameters: Any) -> str:
         return str(self.sqs.send_message(QueueUrl=self.url, MessageBody=body, **parameters)["MessageId"])
 
+    def try_send(self, body: str) -> Any:
+        """Returns the `Code` and `Message` of the error, or `None` if the message is accepted."""
+        try:
+            self.send(body)
+        except ClientError as error:
+            return error.response["Error"]
+        return None
+
     def send_all(self, bodies: list[str], **parameters: Any) -> list[str]:
         ids = []
         for start in range(0, len(bodies), 10):

@@ -1,7 +1,5 @@
 """A full backlog throttles sends, but not the consumers that empty it."""
 
-from botocore.exceptions import ClientError
-
 from cluster import Cluster
 from harness import eventually
 from queues import Queue
@@ -10,24 +8,16 @@ from tenant import Tenant
 BODY = "x" * (256 << 10)
 
 
-def try_send(queue):
-    try:
-        queue.send(BODY)
-    except ClientError as error:
-        return error.response["Error"]
-    return None
-
-
 def test_sends_are_throttled_until_consumers_catch_up(tmp_path):
     with Cluster(tmp_path, '[raft]\nbacklog_limit = "16MiB"') as cluster:
         noisy, quiet = (Queue.create(Tenant(cluster).sqs, "orders") for _ in range(2))
-        errors = [try_send(noisy) for _ in range(64)]
+        errors = [noisy.try_send(BODY) for _ in range(64)]
         accepted = errors.count(None)
         assert 40 < accepted < 64
         assert errors[-1]["Code"] == "RequestThrottled"
         assert "backlog" in errors[-1]["Message"]
-        assert try_send(quiet) is None
+        assert quiet.try_send(BODY) is None
         assert noisy.counts() == (accepted, 0, 0)
 
         noisy.delete(*noisy.collect(accepted))
-        eventually(lambda: try_send(noisy) is None)
+        eventually(lambda: noisy.try_send(BODY) is None)
