@@ -260,6 +260,21 @@ fn visibility_can_be_changed_until_twelve_hours_after_the_receive() {
 }
 
 #[test]
+fn undelivered_receive_does_not_restart_the_twelve_hours() {
+    const HOUR: Millis = 3_600_000;
+    let mut bed = Harness::with_queues(&["q"]);
+    bed.send_message(message("q", 1)).unwrap();
+    let receipt = bed.receive("q")[0];
+    bed.pass(HOUR);
+    let session = SessionId(1_000 + u128::from(bed.index));
+    assert_eq!(ids(&bed.receive("q")), [1]);
+    bed.one(LeaseCommand::AbandonFetch { session }.into());
+    assert_eq!(bed.sqs_counts("q"), [1, 0, 0]);
+    assert_eq!(bed.handle("q", receipt, Some(12 * HOUR)), HandleOutcome::TooLong);
+    assert_eq!(bed.handle("q", receipt, Some(11 * HOUR)), HandleOutcome::Done);
+}
+
+#[test]
 fn invisible_message_blocks_only_its_own_group() {
     let mut bed = Harness::with_queues(&[FIFO]);
     for (id, group) in [(1, "a"), (2, "a"), (3, "b"), (4, "b")] {
