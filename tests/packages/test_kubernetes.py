@@ -3,6 +3,7 @@
 import itertools
 import json
 import os
+import re
 import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -45,7 +46,10 @@ def chart_0_3() -> Path:
 def images(image: Image, tmp_path_factory: pytest.TempPathFactory) -> dict[str, Image]:
     root = tmp_path_factory.mktemp("image-0.3") / "root"
     run("cp", "--archive", image.defaults.root, root)
-    shutil.copy(Path(os.environ["MUSTER_RELEASE_0_3"]) / "muster", root / "usr/bin/muster")
+    binary = Path(os.environ["MUSTER_RELEASE_0_3"]) / "muster"
+    shutil.copy(binary, root / "usr/bin/muster")
+    # This is a development build, which loads libraries that the image of a production build does not contain.
+    run("install", "--target-directory", root / "usr/lib", *re.findall(r"=> (/\S+)", run("ldd", binary)))
     return {image.name: image, IMAGE_0_3: replace(image, name=IMAGE_0_3, defaults=replace(image.defaults, root=root))}
 
 
