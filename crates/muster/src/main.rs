@@ -117,6 +117,8 @@ fn finish_server(outcome: Result<(), muster_server::Error>) -> u8 {
     match outcome {
         Ok(()) => exit::OK,
         Err(error) => {
+            // Other threads keep logging until the process exits. The lock makes the error the last line of the log.
+            let _stderr = std::io::stderr().lock();
             muster_print::remark(format_args!("muster: {error}"));
             signal_hook::low_level::exit(i32::from(error.exit_code()))
         }
