@@ -116,6 +116,19 @@ def test_worker_exits_when_an_operator_drains_it(start_worker, cluster, queue):
     assert worker.wait() == 0
 
 
+def test_drained_worker_exits_during_an_outage(app, start_worker, queue, tmp_path):
+    with Cluster(tmp_path, 1) as cluster:
+        app.configure(address=cluster.address)
+        worker = start_worker(f"--name={queue}", "--exit-when-drained", "--drain=0s", MUSTER_ADDRESS=cluster.address)
+        jobs.block.using(queue=queue).enqueue(str(tmp_path))
+        started(tmp_path)
+        cluster.cli("worker", "drain", queue)
+        worker.wait_for_log("An operator drained")
+    (tmp_path / "release").touch()
+    assert worker.wait() == 0
+    assert "Exiting before the cluster has confirmed every report" in worker.log()
+
+
 def test_worker_exits_when_the_cluster_rejects_it(start_worker):
     worker = start_worker(MUSTER_TENANT="missing")
     assert worker.wait() == 1

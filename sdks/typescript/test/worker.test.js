@@ -306,6 +306,24 @@ describe("worker", { concurrency: 4 }, () => {
     assert.equal((await done).reconnects, 0);
   });
 
+  test("a drained worker stops during an outage", async (t) => {
+    const other = await Cluster.start();
+    t.after(() => other.stop());
+    const [client, job, lines] = [new Muster({ address: other.address, timeout: "90s" }), defineJob("outage"), []];
+    const log = (line) => lines.push(line);
+    const options = { name: "outage", stopWhenDrained: true, drainTimeout: 0, logger: { info: log, warn: log } };
+    const handler = async () => {
+      await other.cli("worker", "drain", "outage");
+      await until("the worker is drained", () => lines.join().includes("An operator drained"));
+      await other.nodes[0].destroy();
+    };
+    await client.enqueue(job, {});
+    let stopped = false;
+    void run(t, client.worker(options).handle(job, handler)).then(() => (stopped = true));
+    await until("the worker has stopped", () => stopped);
+    assert.match(lines.join(), /Exiting before the cluster has confirmed every report/);
+  });
+
   test("the command exits with an error if the cluster rejects the worker", async (t) => {
     const child = spawnWorker(t, "rejected", { MUSTER_TENANT: "missing" });
     assert.equal(await child.exited, 1);

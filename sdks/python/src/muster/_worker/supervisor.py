@@ -291,10 +291,9 @@ class Supervisor:
         self._processes.maintain(0, False)
 
     def _advance_shutdown(self, now: float) -> None:
-        if self._phase is Phase.WORKING:
-            if self._drained and self._plan.exit_when_drained and self._pool.is_settled():
-                self._enter(Phase.LEAVING, _BYE_SECONDS)
-        elif self._phase is not Phase.LEAVING:
+        if self._phase is Phase.WORKING and self._drained and self._plan.exit_when_drained and self._pool.is_idle():
+            self._enter(Phase.DRAINING, self._plan.drain)
+        if self._phase in (Phase.DRAINING, Phase.STOPPING):
             # The rest of the drain period is available for delivering reports, for example through another node.
             is_done = self._pool.is_settled() if self._phase is Phase.DRAINING else self._pool.is_idle()
             if is_done or (self._phase is Phase.STOPPING and now >= self._phase_ends):

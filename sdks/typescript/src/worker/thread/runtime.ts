@@ -266,6 +266,8 @@ export class Runtime implements SessionOwner {
   advance(): void {
     if (this.#phase === "done") return;
     this.pool.scheduler.start();
+    if (this.isWorking && this.#drained && this.config.stopWhenDrained && this.pool.isIdle)
+      this.#enter("draining", this.config.drainTimeout);
     const overdue = now() >= this.#phaseEnds;
     // The rest of the drain period is available for delivering reports, for example through another node.
     const isDone = this.#phase === "stopping" ? this.pool.isIdle : this.pool.isEmpty;
@@ -274,7 +276,7 @@ export class Runtime implements SessionOwner {
         this.log("warn", "Exiting before the cluster has confirmed every report; those jobs may run again");
       if (overdue || (this.pool.isEmpty && !this.#sessions.some((session) => session.state === "open")))
         return this.#finish();
-    } else if (isDone && (this.#phase !== "working" || (this.#drained && this.config.stopWhenDrained))) {
+    } else if (isDone && !this.isWorking) {
       this.#enter("leaving", BYE_TIME);
     } else if (overdue) {
       if (this.#phase === "draining") this.#enter("stopping", STOP_GRACE);
