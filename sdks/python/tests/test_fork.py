@@ -1,5 +1,6 @@
 """A client that was used before a fork works in both processes, as under Gunicorn's preloading."""
 
+import asyncio
 import itertools
 import subprocess
 import sys
@@ -8,7 +9,7 @@ import threading
 import pytest
 from harness import TIMEOUT, environment
 
-from muster import _ops
+from muster import _fork, _ops
 
 PROGRAM = """
 import asyncio, os, sys, threading
@@ -50,6 +51,22 @@ def test_fork(app, cluster, queue, other_threads):
     command = [sys.executable, "-c", PROGRAM, queue, other_threads]
     subprocess.run(command, env=environment(MUSTER_ADDRESS=cluster.address), timeout=TIMEOUT, check=True)
     assert len(app.list_jobs(queue=queue)) == 17
+
+
+def test_slow_call_lets_a_series_of_forks_pass_but_not_indefinitely(monkeypatch):
+    async def waits(timeout=TIMEOUT):
+        task = asyncio.create_task(gate.let_forks_pass(timeout))
+        await asyncio.sleep(0)
+        return not task.done()
+
+    gate = _fork._Gate()
+    monkeypatch.setattr(_fork, "_SERIES_GAP_SECONDS", TIMEOUT)
+    assert not asyncio.run(waits())
+    gate._before_fork()
+    assert asyncio.run(waits())
+    gate._after_fork()
+    assert asyncio.run(waits())
+    assert not asyncio.run(waits(timeout=0))
 
 
 def test_exception_from_a_signal_handler_does_not_block_other_calls():

@@ -6,6 +6,7 @@ therefore holds back new calls, cancels long waits (which are repeated afterward
 
 from __future__ import annotations
 
+import asyncio
 import os
 import threading
 import time
@@ -17,6 +18,8 @@ T = TypeVar("T")
 
 _WAIT_SECONDS = 3
 _POLL_SECONDS = 0.001
+# Forks that follow each other this closely are a series. Celery collects garbage between its forks.
+_SERIES_GAP_SECONDS = 0.4
 
 
 class _Gate:
@@ -32,6 +35,7 @@ class _Gate:
         self._forking_threads: set[int] = set()
         self._active: set[object] = set()
         self._interruptible: set[Any] = set()
+        self._forked_at = float("-inf")
 
     def run(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Calls a function that uses gRPC, at a time when no thread is forking."""
@@ -45,6 +49,14 @@ class _Gate:
             return function(*args, **kwargs)
         finally:
             active.discard(token)
+
+    async def let_forks_pass(self, timeout: float) -> None:
+        """Delays a slow call that cannot be cancelled, for which each fork of a series would otherwise wait in turn."""
+        deadline = time.monotonic() + timeout
+        while (now := time.monotonic()) < deadline and (
+            self._forking_threads or now < self._forked_at + _SERIES_GAP_SECONDS
+        ):
+            await asyncio.sleep(_SERIES_GAP_SECONDS / 10)
 
     def start(self, begin: Callable[[], Any], interruptible: bool) -> Any:
         """Starts a call that runs in the background, and counts it as active until it has finished."""
@@ -68,6 +80,7 @@ class _Gate:
             time.sleep(_POLL_SECONDS)
 
     def _after_fork(self) -> None:
+        self._forked_at = time.monotonic()
         self._forking_threads.discard(threading.get_ident())
 
 

@@ -22,6 +22,7 @@ from google.protobuf.message import Message
 from .. import _values as check
 from .._codec import Codec
 from .._errors import ClusterError
+from .._fork import gate
 from .._ops import arun
 from .._outcomes import job_error
 from .._proto import jobs_pb2
@@ -37,6 +38,7 @@ _POLL_SECONDS = 1
 _FETCH_MAX = 100
 _LEASES_MAX = 10_000
 _CLOSE_SECONDS = 10
+_FORKS_SECONDS = 5
 _REQUEUED = b'{"redelivered":true}'
 
 
@@ -210,6 +212,8 @@ class Fetcher:
 
     async def _call(self, request: Message, response: type[M]) -> M:
         # A node can hold a fetch or a heartbeat for a second before it responds.
+        if isinstance(request, pb.FetchJobsRequest | pb.HeartbeatRequest):
+            await gate.let_forks_pass(min(self._lease_seconds / 4, _FORKS_SECONDS))
         wait = _POLL_SECONDS + self._connection.config.attempt_timeout
         return await arun(self._connection.call(request, response, wait=wait))
 
