@@ -94,6 +94,7 @@ def _on_worker_init(sender: Any, **_: Any) -> None:
     for backend in type(sender.app.backend).__mro__:
         if (backend.__module__, backend.__name__) == (_DJANGO_BACKEND, "DatabaseBackend"):
             _keep_last_count(backend)
+            _reuse_counter(backend)
 
 
 def _keep_last_count(backend: Any) -> None:
@@ -112,6 +113,19 @@ def _keep_last_count(backend: Any) -> None:
             count_part(self, request, *arguments, **options)
 
     backend.on_chord_part_return = on_chord_part_return
+
+
+def _reuse_counter(backend: Any) -> None:
+    """django-celery-results cannot send a chord again, because its counter already exists."""
+    from django_celery_results.models import ChordCounter
+
+    create_counter = backend.apply_chord
+
+    def apply_chord(self: Any, header: Any, *arguments: Any, **options: Any) -> None:
+        if not ChordCounter.objects.filter(group_id=header[0]).exists():
+            create_counter(self, header, *arguments, **options)
+
+    backend.apply_chord = apply_chord
 
 
 signals.task_prerun.connect(_on_prerun)
