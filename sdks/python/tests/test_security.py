@@ -30,6 +30,13 @@ def test_tls_with_keys_and_client_certificates(tmp_path, monkeypatch):
         run_cli(tmp_path, "tls", "init", "--dir", "unrelated")
         monkeypatch.setenv("SSL_CERT_FILE", str(connection["ca"]))
         assert muster.Client(**{**connection, "ca": tmp_path / "unrelated/ca.pem"}, key=key).list_jobs()
+        monkeypatch.delenv("SSL_CERT_FILE")
+
+        # Each new connection reads the file again.
+        replaced = muster.Client(**{**connection, "ca": tmp_path / "unrelated/ca.pem"}, key=key)
+        assert replaced._connection.config.has_key
+        (tmp_path / "unrelated/ca.pem").write_text(connection["ca"].read_text())
+        assert replaced.list_jobs()
 
         cluster.kill(1)
         config = tmp_path / "cluster.toml"

@@ -51,6 +51,18 @@ test("TLS, client certificates and API keys", async (t) => {
   await trusting.enqueue(echo, 1);
   await trusting.close();
 
+  // Each new connection reads the file in `MUSTER_CA` again.
+  const caFile = (process.env.MUSTER_CA = join(cluster.directory, "unrelated", "ca.pem"));
+  const replaced = new Muster({ ...options, key, tls: { cert, key: privateKey } });
+  delete process.env.MUSTER_CA;
+  writeFileSync(caFile, ca);
+  const job = await replaced.enqueue(echo, "replaced");
+  const successor = replaced.worker({ logger: QUIET }).handle(echo, (input) => input);
+  void run(t, successor);
+  assert.equal(await job.result(WAIT), "replaced");
+  await successor.stop();
+  await replaced.close();
+
   writeFileSync(keyFile, "mst_expired");
   const renewed = new Muster({ ...options, keyFile });
   writeFileSync(keyFile, key);

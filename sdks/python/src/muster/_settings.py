@@ -116,8 +116,10 @@ class Config:
         ca, certificate, private_key = values.get("ca"), values.get("certificate"), values.get("private_key")
         if (certificate is None) != (private_key is None):
             raise InvalidArgument("certificate", "certificate and private_key must be given together")
-        self._tls = (
-            None if ca is None else _pem("ca", read_file("ca", Path(ca))) + b"\n" + _system_roots(),
+        self._ca = None if ca is None else Path(ca).absolute()
+        self._authorities = None if ca is None else _pem("ca", read_file("ca", Path(ca)))
+        self._system_roots = b"" if ca is None else _system_roots()
+        self._identity = (
             None if private_key is None else _pem("private_key", read_secret("private_key", Path(private_key))),
             None if certificate is None else _pem("certificate", read_file("certificate", Path(certificate))),
         )
@@ -133,7 +135,14 @@ class Config:
             raise InvalidArgument("tenant", "required with both a keyring and a key, because encryption depends on it")
 
     def credentials(self) -> grpc.ChannelCredentials:
-        return grpc.ssl_channel_credentials(*self._tls)
+        """Returns the credentials for a new connection. The `ca` file is reread, so that the CA can be replaced."""
+        if self._ca is not None:
+            try:
+                self._authorities = _pem("ca", read_file("ca", self._ca))
+            except InvalidArgument as error:
+                logging.getLogger("muster").warning("Continuing with the previous authorities: %s", error)
+        roots = self._authorities and self._authorities + b"\n" + self._system_roots
+        return grpc.ssl_channel_credentials(roots, *self._identity)
 
     def metadata(self, tenant: str | None = None) -> tuple[tuple[str, str], ...]:
         """Returns the request headers. A key file is reread periodically, because tokens are short-lived."""

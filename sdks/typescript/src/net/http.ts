@@ -10,7 +10,7 @@ import { ClusterService, type GetStatusResponseJson } from "../gen/muster/v1/adm
 import type { CallOptions } from "./backend.js";
 import { Failure, Retries } from "./failure.js";
 import { Nodes, type Status } from "./nodes.js";
-import { headers, type Settings } from "./settings.js";
+import { currentTls, headers, type Settings } from "./settings.js";
 
 /** The time that one node gets to respond, plus one second for each MiB of the request. */
 const ATTEMPT_TIME = 5 * SECOND;
@@ -72,10 +72,12 @@ interface Sender {
 }
 
 /** The global `fetch` has no TLS options, so a client that needs them loads the library behind it. */
-async function createSender(tls: Settings["tls"]): Promise<Sender> {
-  if (!tls) return { fetch: (url, init) => fetch(url, init), close: async () => {} };
+async function createSender(settings: Settings): Promise<Sender> {
+  if (!settings.tls) return { fetch: (url, init) => fetch(url, init), close: async () => {} };
   const undici = await import("undici");
-  const dispatcher = new undici.Agent({ connect: tls });
+  const dispatcher = new undici.Agent({
+    connect: (options, callback) => undici.buildConnector(currentTls(settings))(options, callback),
+  });
   const send = undici.fetch as unknown as (url: unknown, init: object) => Promise<Response>;
   return { fetch: (url, init) => send(url, { ...init, dispatcher }), close: () => dispatcher.destroy() };
 }
@@ -211,7 +213,7 @@ export class Http {
     { signal }: Timeout,
   ): Promise<Response> {
     if (this.closed.aborted) throw new Failure("rejected", CLOSED);
-    const sender = await (this.#sender ??= createSender(this.settings.tls));
+    const sender = await (this.#sender ??= createSender(this.settings));
     const response = await sender.fetch(`${address}/${method.parent.typeName}/${method.name}`, {
       method: "POST",
       headers: { "content-type": "application/json", ...extra },

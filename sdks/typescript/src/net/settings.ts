@@ -1,4 +1,5 @@
 import { existsSync } from "node:fs";
+import { resolve } from "node:path";
 import { rootCertificates } from "node:tls";
 import * as check from "../core/check.js";
 import { InvalidArgumentError } from "../core/errors.js";
@@ -37,6 +38,8 @@ export interface Settings {
   /** The source of `key`, and when to read it again. */
   keyFile: { path: string; rereadAt: number } | undefined;
   tls: { ca?: string; cert?: string; key?: string } | undefined;
+  /** The source of `tls.ca`, if it is a file. */
+  caFile: string | undefined;
   timeout: number;
 }
 
@@ -96,6 +99,17 @@ function withDefaultAuthorities(ca: string): string {
   return [ca, ...rootCertificates, ...extra].join("\n");
 }
 
+/** The TLS options for a new connection. The file of authorities is read again, so that the CA can be replaced. */
+export function currentTls({ tls, caFile }: Settings): Settings["tls"] {
+  if (!tls || !caFile) return tls;
+  try {
+    tls.ca = withDefaultAuthorities(pem("MUSTER_CA", readText("MUSTER_CA", caFile)));
+  } catch {
+    // The file may be in the middle of being replaced. The previous authorities remain in use.
+  }
+  return tls;
+}
+
 function resolveTls(options: TlsOptions): Settings["tls"] {
   check.options("tls", options, ["ca", "cert", "key"]);
   const caFile = environment("MUSTER_CA");
@@ -128,6 +142,7 @@ export function resolveSettings(options: ConnectionOptions): Settings {
   const exposed = key !== undefined && addresses.find(isExposed);
   if (exposed)
     throw new InvalidArgumentError("address", `${exposed} would receive the API key unencrypted; use https://`);
+  const caFile = options.tls?.ca === undefined ? environment("MUSTER_CA") : undefined;
   return {
     addresses,
     key,
@@ -135,6 +150,7 @@ export function resolveSettings(options: ConnectionOptions): Settings {
       options.keyFile === undefined ? undefined : { path: options.keyFile, rereadAt: now() + KEY_REREAD_INTERVAL },
     onlyGivenAddresses: check.boolean("onlyGivenAddresses", options.onlyGivenAddresses ?? false),
     tls: resolveTls(options.tls ?? {}),
+    caFile: caFile && resolve(caFile),
     timeout: check.milliseconds("timeout", options.timeout ?? "30s", 1, check.TIMER_MAX),
   };
 }

@@ -122,6 +122,7 @@ export class TestServer {
       key: undefined,
       keyFile: undefined,
       tls: undefined,
+      caFile: undefined,
       timeout: 30 * SECOND,
     };
     this.muster = new Muster(options, (tenant) => this.#connect(tenant));

@@ -5,7 +5,7 @@ import { SECOND } from "../../core/time.js";
 import { ClusterService } from "../../gen/muster/v1/admin_pb.js";
 import { CODES, Failure } from "../../net/failure.js";
 import type { Status } from "../../net/nodes.js";
-import { headers, type Settings } from "../../net/settings.js";
+import { currentTls, headers, type Settings } from "../../net/settings.js";
 
 export const MESSAGE_BYTES_MAX = 32 << 20;
 export const RESPONSE_TIME = 5 * SECOND;
@@ -39,7 +39,7 @@ export class Connection {
     this.#manager = new Http2SessionManager(
       address,
       { pingIntervalMs: 10 * SECOND, pingTimeoutMs: 20 * SECOND },
-      { ...settings.tls, maxSessionMemory: 128 },
+      { ...currentTls(settings), maxSessionMemory: 128 },
     );
     this.transport = createGrpcTransport({
       baseUrl: address,
