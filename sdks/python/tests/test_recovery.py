@@ -1,5 +1,6 @@
 """A worker replaces its handler processes, and behaves under a process manager."""
 
+import resource
 import signal
 import socket
 import sys
@@ -25,6 +26,35 @@ def test_process_with_an_abandoned_handler_is_replaced_after_its_other_jobs(star
     eventually(lambda: not is_alive(old))
     # The abandoned handler's slot is free again.
     assert jobs.add.using(queue=queue, slots=3).enqueue(a=1).result(TIMEOUT) == 2
+
+
+def test_worker_drains_if_it_cannot_start_a_process(start_worker, queue, tmp_path):
+    worker = start_worker("--drain=5m")
+    running = jobs.block.using(queue=queue).enqueue(str(tmp_path))
+    started(tmp_path)
+    resource.prlimit(worker.process.pid, resource.RLIMIT_NOFILE, (4, 4))
+    # The first of these may find a spare process.
+    isolated = [jobs.runaway.using(queue=queue).enqueue(str(tmp_path)) for _ in range(2)]
+    worker.wait_for_log("Shutting down")
+    eventually(lambda: outcomes(isolated[1])[0] == "handed_back")
+    isolated[0].cancel(grace=0)
+    (tmp_path / "release").touch()
+    assert worker.wait() == 1
+    assert outcomes(running) == ["succeeded"]
+    assert "cannot start a handler process: [Errno 24]" in worker.log()
+
+
+def test_worker_exits_if_a_replacement_process_hangs_while_loading(cluster, app, queue, tmp_path):
+    source = "import os, threading\nfrom jobs import app\nif os.path.exists('hang'): threading.Event().wait()"
+    (tmp_path / "hanging.py").write_text(source)
+    program = "import muster.__main__ as m, muster._worker.watchdog as w; w._LOAD_SECONDS = 8; exit(m.main())"
+    arguments = ["work", "hanging:app", "-q", queue, "--max-jobs-per-process=1"]
+    with WorkerProcess(tmp_path, *arguments, program=["-c", program], MUSTER_ADDRESS=cluster.address) as worker:
+        worker.wait_for_log("Connected")
+        (tmp_path / "hang").touch()
+        jobs.add.using(queue=queue).enqueue(a=1)
+        assert worker.wait() == 1
+        assert "did not finish loading" in worker.log()
 
 
 def test_threads_that_hang_delay_neither_a_success_nor_other_jobs(start_worker, queue, tmp_path):

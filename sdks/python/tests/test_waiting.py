@@ -24,7 +24,8 @@ class Worker:
     def __init__(self, jobs_per_process=None):
         self.now = 0
         self._fences = itertools.count(1)
-        self.processes = Processes(lambda isolated, _: SimulatedProcess(isolated), None, None, Limits(jobs_per_process))
+        limits = Limits(jobs_per_process)
+        self.processes = Processes(lambda isolated, _: SimulatedProcess(isolated), None, None, None, limits)
         self.pool = pool.Pool(jobs.app, 1, 2, self.processes, None)
         self._watchdog = Watchdog(self.pool, self.processes, 600)
         self.processes.maintain(1, False)

@@ -45,6 +45,8 @@ class Process(abc.ABC):
         self.pid = os.getpid()
         self.isolated = isolated
         self.ready = False
+        #: The seconds that the process has spent loading the application, as the watchdog counts them.
+        self.load_time = 0.0
         self.killed = False
         #: Why the supervisor killed the process, if its attempts count as crashed.
         self.cause: str | None = None
@@ -110,8 +112,12 @@ class ChildProcess(Process):
         self._messages: queue.SimpleQueue[bytes] = queue.SimpleQueue()
         self._reader = threading.Thread(target=self._read, args=(post, owner), daemon=True)
         self._writer = threading.Thread(target=self._write, daemon=True)
-        self._writer.start()
-        self._reader.start()
+        try:
+            self._writer.start()
+            self._reader.start()
+        except RuntimeError:
+            self._process.kill()
+            raise
 
     def _read(self, post: Post, owner: Processes) -> None:
         with contextlib.ExitStack() as stack:
@@ -173,11 +179,14 @@ class Processes:
         create: Callable[[bool, Processes], Process],
         on_frame: Callable[[Process, pb.WorkerFrame], None],
         on_exit: Callable[[Process, int], None],
+        on_start_error: Callable[[Exception], None],
         limits: Limits,
     ) -> None:
         self._create = create
         self.on_frame = on_frame
         self._on_exit = on_exit
+        self._on_start_error = on_start_error
+        self._can_start = True
         self._limits = limits
         self._shared = 0
         self._spare_isolated = False
@@ -211,9 +220,16 @@ class Processes:
         """Whether a job could start now. This is false while the only shared process is being replaced."""
         return not self._shared or self.select(isolated=False) is not None
 
-    def start(self, isolated: bool) -> Process:
-        self.all.append(self._create(isolated, self))
-        return self.all[-1]
+    def start(self, isolated: bool) -> Process | None:
+        """Returns `None` once the system has lacked the resources for a process or its threads."""
+        if self._can_start:
+            try:
+                self.all.append(self._create(isolated, self))
+                return self.all[-1]
+            except (OSError, RuntimeError) as error:
+                self._can_start = False
+                self._on_start_error(error)
+        return None
 
     def select(self, isolated: bool) -> Process | None:
         """Returns an idle isolated process, which is started if necessary, or the least busy shared one, if any."""

@@ -82,7 +82,7 @@ class Supervisor:
     def _create_processes(self) -> Processes:
         arguments = (self._plan.target, self._plan.log_level, self._plan.capture_logs)
         create = functools.partial(ChildProcess, arguments, self._post)
-        return Processes(create, self._on_process_frame, self._on_process_exit, self._plan.limits)
+        return Processes(create, self._on_process_frame, self._on_process_exit, self._on_start_error, self._plan.limits)
 
     def _post(self, function: Callable[..., None], *arguments: Any) -> None:
         self._events.put((function, *arguments))
@@ -268,13 +268,21 @@ class Supervisor:
         self._pool.on_process_exit(process, status)
         if self._phase is not Phase.WORKING:
             return
-        if not process.ready and not process.killed:
-            self._error = WorkerError(
-                f"a handler process exited with status {status} while loading {self._plan.target}"
-            )
-            self._on_stop()
-        else:
+        if process.ready or (process.killed and not process.cause):
             self._processes.replenish()
+        else:
+            problem = process.cause or f"exited with status {status} while loading"
+            self._fail(f"a handler process {problem} {self._plan.target}")
+
+    def _on_start_error(self, error: Exception) -> None:
+        # The pool may be iterating over the attempts that a shutdown hands back.
+        self._post(self._fail, f"cannot start a handler process: {error}")
+
+    def _fail(self, message: str) -> None:
+        """Drains the worker, which then exits with an error so that its process manager restarts it."""
+        if self._phase is Phase.WORKING:
+            self._error = WorkerError(message)
+            self._on_stop()
 
     def _on_stop(self) -> None:
         if self._phase is Phase.WORKING:

@@ -14,6 +14,8 @@ log = logging.getLogger("muster")
 # A process is blocked after this long without a beat, or after the shorter time if a job cannot wait that long.
 _BLOCKED_SECONDS = 2
 _LATE_SECONDS = 0.8
+# How much longer than the slowest of its predecessors a process may take to load the application.
+_LOAD_SECONDS = 300
 
 
 class Watchdog:
@@ -21,6 +23,7 @@ class Watchdog:
         self._pool = pool
         self._processes = processes
         self._grace = grace
+        self._slowest_load: float | None = None
 
     def check(self, now: float) -> None:
         """Runs once per `BEAT_SECONDS`."""
@@ -30,8 +33,18 @@ class Watchdog:
             if now >= since + self._grace:
                 overdue.setdefault(attempt.process, []).append(attempt)
         for process in list(self._processes.all):
-            if process.ready and not process.killed:
+            if process.killed:
+                continue
+            if process.ready:
+                self._slowest_load = max(self._slowest_load or 0, process.load_time)
                 self._check(process, overdue.get(process, []), now)
+            else:
+                self._check_loading(process)
+
+    def _check_loading(self, process: Process) -> None:
+        process.load_time += BEAT_SECONDS
+        if self._slowest_load is not None and process.load_time > self._slowest_load + _LOAD_SECONDS:
+            process.kill("did not finish loading")
 
     def _check(self, process: Process, overdue: list[Attempt], now: float) -> None:
         if process.exit_by is not None:

@@ -68,10 +68,10 @@ class _Threads(Process):
 class _SingleProcess(Processes):
     """Runs isolated handlers like all others."""
 
-    def start(self, isolated: bool) -> Process:
+    def start(self, isolated: bool) -> Process | None:
         return self.all[0] if self.all else super().start(False)
 
-    def select(self, isolated: bool) -> Process:
+    def select(self, isolated: bool) -> Process | None:
         return self.start(False)
 
 
@@ -118,7 +118,8 @@ class LocalWorker(Supervisor):
             self._handlers = _Threads(self._app, self._post, owner)
             return self._handlers
 
-        return _SingleProcess(create, self._on_process_frame, self._on_process_exit, self._plan.limits)
+        callbacks = (self._on_process_frame, self._on_process_exit, self._on_start_error)
+        return _SingleProcess(create, *callbacks, self._plan.limits)
 
     def _on_session_open(self, session: Any) -> None:
         super()._on_session_open(session)
