@@ -106,7 +106,8 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
         running = start_node(&config, &node, join_options, HandlerRegistry::default()) => running?,
         signal = &mut stop => {
             info!(node = node.id, signal, "stopped before the cluster was formed");
-            return Ok(());
+            // The databases are still open, and exit handlers would destroy mutexes that RocksDB's threads use.
+            signal_hook::low_level::exit(0)
         }
     };
     exporters.add(&running);

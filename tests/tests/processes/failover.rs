@@ -360,6 +360,22 @@ async fn a_paused_leader_is_replaced_and_acknowledges_nothing_on_its_own() {
     cluster.agree().await;
 }
 
+#[tokio::test]
+async fn node_that_waits_for_its_peers_exits_cleanly() {
+    let mut cluster = Cluster::prepare("");
+    // The exit races with RocksDB's threads, so one start would prove little.
+    let waits = |cluster: &Cluster| cluster.log(1).matches("waiting for other nodes").count();
+    for _ in 0..8 {
+        let before = waits(&cluster);
+        cluster.start_node(1);
+        eventually("the node waits for its peers", LONG, || async {
+            (waits(&cluster) > before).then_some(())
+        })
+        .await;
+        assert_eq!(cluster.terminate(1).await, Some(0), "{}", cluster.log(1));
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rolling_restart_fails_no_calls() {
     let mut cluster = Cluster::start().await;
