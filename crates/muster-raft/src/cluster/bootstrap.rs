@@ -440,13 +440,13 @@ fn choose(responses: &[Hello]) -> u128 {
     found.unwrap_or_else(rand::random)
 }
 
-/// Returns the next unused node id, which is the highest value that any peer reported.
+/// Returns the next unused node id. A peer that has restarted without a quorum may not have applied its membership yet,
+/// so its members' ids count too.
 fn next_node(responses: &[Hello]) -> NodeId {
-    responses
-        .iter()
-        .map(|response| response.next_node)
-        .max()
-        .unwrap_or_default()
+    let members = responses.iter().flat_map(|response| &response.members);
+    let reported = responses.iter().map(|response| response.next_node);
+    let after_members = members.map(|id| id.saturating_add(1));
+    reported.chain(after_members).max().unwrap_or_default()
 }
 
 /// Returns the sorted ids of the configured members.

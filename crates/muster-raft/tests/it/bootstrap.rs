@@ -74,6 +74,21 @@ async fn wiped_node_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn peer_without_a_quorum_suggests_an_unused_id_to_a_wiped_node() {
+    let mut cluster = Cluster::started(3).await;
+    enqueue(cluster.raft(2), 1).await.unwrap();
+    cluster.stop_all().await;
+    std::fs::remove_dir_all(cluster.data_dir(1)).unwrap();
+    cluster.start_one(2).await.unwrap();
+    let rejected = cluster.start_one(1).await.map(drop);
+    assert!(
+        matches!(rejected, Err(Error::WipedNode { next: 4, .. })),
+        "{rejected:?}"
+    );
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_of_another_node_or_cluster_is_rejected() {
     let mut cluster = Cluster::started(3).await;
     cluster.stop(3).await;
