@@ -81,6 +81,7 @@ pub(crate) type Texts = HashMap<i64, Result<Row, Failure>>;
 /// An outbox row that the relay has claimed for sending, converted to a job or to the reason why it is invalid.
 pub(crate) struct Entry {
     pub seq: i64,
+    pub id: Uuid,
     pub tenant: String,
     pub job: Result<v1::JobSpec, Failure>,
 }
@@ -131,7 +132,7 @@ impl Batch {
                 Some(Some(Ok(text))) => to_job(text, id, &tenant, &mut parsed),
                 None => to_job(row, id, &tenant, &mut parsed),
             };
-            entries.push(Entry { seq, tenant, job });
+            entries.push(Entry { seq, id, tenant, job });
         }
         Ok(Some(Self {
             claim: first.try_get(8)?,

@@ -48,12 +48,12 @@ const PURGE: &str = "
         ORDER BY relayed_at LIMIT $2 FOR UPDATE SKIP LOCKED
     )";
 
-/// The query for the age of the oldest pending outbox row and the number of failed rows. It subtracts epoch seconds,
-/// because PostgreSQL cannot subtract an infinite timestamp, which a row may contain.
+/// The query for the age of the oldest pending outbox row, the number of failed rows and the table's OID. It subtracts
+/// epoch seconds, because PostgreSQL cannot subtract an infinite timestamp, which a row may contain.
 const MEASURE: &str = concat!(
     include_str!("session/tenants.sql"),
     "SELECT greatest(extract(epoch FROM clock_timestamp()) - extract(epoch FROM min(created_at)), 0)::float8,
-        (SELECT count(*) FROM {table} WHERE error_reason IS NOT NULL)
+        (SELECT count(*) FROM {table} WHERE error_reason IS NOT NULL), '{table}'::regclass::oid
     FROM tenants"
 );
 
@@ -148,6 +148,7 @@ impl Session {
     /// period has expired, until the session fails.
     pub(crate) async fn keep_alive(&self) -> Result<Infallible, Error> {
         let mut reported: Vec<String> = Vec::new();
+        let mut first_oid: Option<u32> = None;
         loop {
             let tables = row_security::check(&self.backend, &self.table, self.retention.is_some()).await?;
             for table in tables.iter().filter(|table| !reported.contains(*table)) {
@@ -159,6 +160,11 @@ impl Session {
             metrics::set_row_security(!tables.is_empty());
             reported = tables;
             let row = self.backend.query_one(&self.measure, &[]).await?;
+            // The advisory lock is derived from the OID, so it no longer excludes other relays.
+            let oid = row.try_get(2)?;
+            if *first_oid.get_or_insert(oid) != oid {
+                return Err(Error::Unavailable("the outbox table has been replaced".to_owned()));
+            }
             metrics::set_table(row.try_get(0)?, row.try_get::<_, i64>(1)? as f64);
             if self.purge(PURGE_ROWS_MAX).await? < PURGE_ROWS_MAX {
                 tokio::time::sleep(HEARTBEAT).await;

@@ -266,3 +266,39 @@ async fn an_outage_of_all_nodes_is_not_logged_on_every_attempt() {
     relay.logged("no longer active").await;
     assert_eq!(relay.log()[earlier..].matches("the cluster is unavailable").count(), 1);
 }
+
+#[tokio::test]
+async fn row_that_reuses_the_seq_of_a_row_in_flight_is_sent() {
+    let outbox = Outbox::start().await;
+    let _relay = outbox.relay();
+    outbox.insert_ordered("default", 1, 1, 1).await;
+    outbox.relayed("true").await;
+    let nodes = outbox.cluster.ids();
+    nodes.iter().for_each(|id| outbox.cluster.pause(*id));
+    outbox.insert_ordered("default", 2, 4, 1).await;
+    let is_claimed = || async { (outbox.count("muster_outbox_claims").await > 0).then_some(()) };
+    eventually("the rows are claimed", WAIT, is_claimed).await;
+    outbox.sql("TRUNCATE muster_outbox RESTART IDENTITY").await;
+    outbox.insert_ordered("default", 5, 9, 1).await;
+    nodes.iter().for_each(|id| outbox.cluster.resume(*id));
+    outbox.relayed("true").await;
+    let numbers = assert_ordered(&all_jobs(&outbox.cluster.client().await).await);
+    assert!(numbers.ends_with(&[5, 6, 7, 8, 9]), "{numbers:?}");
+}
+
+#[tokio::test]
+async fn relay_locks_a_table_that_has_replaced_its_own() {
+    let outbox = Outbox::start().await;
+    let _relay = outbox.relay();
+    outbox.insert_ordered("default", 1, 1, 1).await;
+    outbox.relayed("true").await;
+    outbox
+        .sql(
+            "ALTER TABLE muster_outbox RENAME TO earlier;
+            CREATE TABLE muster_outbox (LIKE earlier INCLUDING ALL)",
+        )
+        .await;
+    let locks = "pg_locks WHERE locktype = 'advisory' AND objid = 'muster_outbox'::regclass";
+    let is_locked = || async { (outbox.count(locks).await == 1).then_some(()) };
+    eventually("the relay locks the new table", WAIT, is_locked).await;
+}

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::Ordering;
 
 use tokio_postgres::types::Type;
+use uuid::Uuid;
 
 use super::Session;
 use crate::backend::Parameter;
@@ -24,8 +25,8 @@ const RETAIN: &str = ", retained AS (
 /// timeout applies to their row locks.
 const SETTLED: &str = "SELECT set_config('lock_timeout', '100ms', true), ARRAY(TABLE locked), ARRAY(TABLE protected)";
 
-/// An outbox row that must be deleted or updated: its tenant, and its sequence number and outcome.
-type Change<'a> = (&'a str, (i64, &'a Outcome));
+/// An outbox row that must be deleted or updated: its tenant, and its sequence number, id and outcome.
+type Change<'a> = (&'a str, (i64, Uuid, &'a Outcome));
 
 /// The tenants that have a row that could not be deleted or updated, each with the first cause.
 pub(crate) type Blocked = BTreeMap<String, Failure>;
@@ -35,6 +36,8 @@ pub(crate) type Blocked = BTreeMap<String, Failure>;
 #[derive(Default)]
 struct Settlement {
     claim: i64,
+    seqs: Vec<i64>,
+    ids: Vec<Uuid>,
     confirmed: Vec<i64>,
     unknown: Vec<i64>,
     rejected: Vec<i64>,
@@ -50,7 +53,7 @@ impl Settlement {
         let pending: HashSet<i64> = locked.union(protected).copied().collect();
         metrics::count_relayed(self.confirmed.iter().filter(|seq| !pending.contains(*seq)).count());
         self.log_set_aside(&pending);
-        for &(tenant, (seq, _)) in changes {
+        for &(tenant, (seq, ..)) in changes {
             if !pending.contains(&seq) || blocked.contains_key(tenant) {
                 continue;
             }
@@ -99,7 +102,7 @@ impl Session {
         let mut changes: Vec<Change<'_>> = Vec::with_capacity(outcomes.len());
         for (entry, outcome) in batch.entries.iter().zip(outcomes) {
             if !matches!(outcome, Outcome::Deferred(_) | Outcome::Skipped) {
-                changes.push((entry.tenant.as_str(), (entry.seq, outcome)));
+                changes.push((entry.tenant.as_str(), (entry.seq, entry.id, outcome)));
             }
         }
         let mut rows = self.settlement(batch.claim, &changes);
@@ -132,7 +135,7 @@ impl Session {
                 Err(error) if !error.is_row_failure() => return Err(error),
                 Err(error) => {
                     if !bisection.split(part) {
-                        let (tenant, (seq, _)) = part[0];
+                        let (tenant, (seq, ..)) = part[0];
                         let failure = protected_row(seq, &error.to_string());
                         blocked.entry(tenant.to_owned()).or_insert(failure);
                         still_claimed.extend(rows.confirmed.iter().chain(&rows.unknown));
@@ -152,7 +155,9 @@ impl Session {
             claim,
             ..Settlement::default()
         };
-        for &(_, (seq, outcome)) in changes {
+        for &(_, (seq, id, outcome)) in changes {
+            rows.seqs.push(seq);
+            rows.ids.push(id);
             match outcome {
                 Outcome::Confirmed => rows.confirmed.push(seq),
                 Outcome::Unknown(_) => rows.unknown.push(seq),
@@ -170,7 +175,7 @@ impl Session {
     /// Writes a batch's outcomes to the outbox table (`settle.sql`). Returns the sequence numbers of the rows that it
     /// skipped because they are locked, and of the rows that a policy or a trigger protects.
     async fn record(&self, rows: &Settlement, skip_locked: bool) -> Result<(HashSet<i64>, HashSet<i64>), Error> {
-        let parameters: [Parameter<'_>; 8] = [
+        let parameters: [Parameter<'_>; 10] = [
             (&rows.claim, Type::INT8),
             (&rows.confirmed, Type::INT8_ARRAY),
             (&rows.unknown, Type::INT8_ARRAY),
@@ -179,6 +184,8 @@ impl Session {
             (&rows.messages, Type::TEXT_ARRAY),
             (&skip_locked, Type::BOOL),
             (&rows.still_claimed, Type::INT8_ARRAY),
+            (&rows.seqs, Type::INT8_ARRAY),
+            (&rows.ids, Type::UUID_ARRAY),
         ];
         let row = self.backend.query_one(&self.settle, &parameters).await?;
         let (locked, protected): (Vec<i64>, Vec<i64>) = (row.try_get(1)?, row.try_get(2)?);
