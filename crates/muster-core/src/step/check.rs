@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::row::Step;
+use super::row::{Step, StepSource};
 use super::table::Index;
 use crate::check::{holds, same};
 use crate::collections::refs::JobRef;
@@ -66,7 +66,10 @@ impl Core {
             ids.len() == steps.len() && self.steps.totals(id).steps <= STEPS_MAX,
             || format!("job {id} has the steps {ids:?}"),
         )?;
-        let positions = || steps.iter().map(|step| step.position).filter(|position| *position != 0);
+        // A wait that continues another one has that step's position.
+        let continues = |step: &Step| matches!(step.source, StepSource::Event { .. }) && step.position < step.opened;
+        let completed = || steps.iter().filter(|step| step.position != 0 && !continues(step));
+        let positions = || completed().map(|step| step.position);
         let distinct = positions().collect::<BTreeSet<_>>().len();
         same(
             &format!("positions of the steps of job {id}"),

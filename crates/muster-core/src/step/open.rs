@@ -163,15 +163,18 @@ impl Core {
 
     /// Returns the event that a new wait receives at once: that of the step which it continues, or else the retained one.
     fn earlier_event(&self, number: JobRef, planned: &PlannedStep) -> Option<Arc<ReceivedEvent>> {
-        let source = &planned.step.source;
-        let loser = self
-            .steps
-            .get(&key(self.jobs[number].spec.id, planned.continues.as_ref()?));
-        let unread = loser.filter(|step| step.source == *source).and_then(|step| {
-            let (id, payload) = (step.envelope.as_ref()?.id.clone(), step.payload()?);
-            Some(Arc::new(ReceivedEvent { id, payload }))
-        });
-        unread.or_else(|| self.retained_event_for_step(number, source))
+        planned.continues.as_ref()?;
+        let unread = self.unread_event(number, planned).map(|(event, _)| Arc::new(event));
+        unread.or_else(|| self.retained_event_for_step(number, &planned.step.source))
+    }
+
+    /// Returns the event of the step that a new wait continues, and the position at which that step received it.
+    fn unread_event(&self, number: JobRef, planned: &PlannedStep) -> Option<(ReceivedEvent, u32)> {
+        let id = planned.continues.as_ref()?;
+        let loser = self.steps.get(&key(self.jobs[number].spec.id, id));
+        let loser = loser.filter(|step| step.source == planned.step.source)?;
+        let (id, payload) = (loser.envelope.as_ref()?.id.clone(), loser.payload()?);
+        Some((ReceivedEvent { id, payload }, loser.position))
     }
 
     /// Returns the retained event for a new wait, unless its job has already received that event.
@@ -196,6 +199,8 @@ impl Core {
     /// Stores a new wait, which completes at once if its time has passed or its event has been published.
     fn open_step(&mut self, number: JobRef, planned: PlannedStep, position: u32) {
         let event = self.earlier_event(number, &planned);
+        // An event that is passed on keeps its position, so that it wins a race against the steps that completed later.
+        let completes_at = self.unread_event(number, &planned).map_or(position, |(_, at)| at);
         let mut step = planned.step;
         step.opened = position;
         if let Some(event) = event {
@@ -207,7 +212,7 @@ impl Core {
         {
             step.state = StepState::Succeeded;
         }
-        self.record_step(number, step, position);
+        self.record_step(number, step, completes_at);
     }
 
     /// Returns the requested steps, followed by the other waits and signals that completed after a position. A worker

@@ -1,13 +1,14 @@
 //! I53: only the lease holder opens a step. Each step is opened once and completes once, at a position after all
-//! earlier completions in its job. Every later lease contains exactly the job's steps, with the same outcomes and
-//! positions. A redrive inherits only from a job that did not succeed. Checked against the log.
+//! earlier completions in its job, or at that of the step whose event it continues. Every later lease contains exactly
+//! the job's steps, with the same outcomes and positions. A redrive inherits only from a job that did not succeed.
+//! Checked against the log.
 
 use std::collections::HashMap;
 
 use crate::check::Findings;
 use crate::check::step_table::StepTable;
 use crate::facts::{Facts, Fast};
-use crate::history::{Effect, Id, ReportVerdict, StepRecord};
+use crate::history::{Effect, Id, ReportVerdict, StepRecord, StepType};
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     if !findings.needs_server(facts) {
@@ -65,7 +66,12 @@ fn wrong_change(steps: &[&StepRecord], new: &StepRecord) -> Option<String> {
         return Some(format!("changes {old:?} to {new:?}"));
     }
     let last = steps.iter().map(|step| step.position).max().unwrap_or(0);
-    (!new.is_pending() && new.position <= last).then(|| format!("completes {new:?} after position {last}"))
+    let continues = new.message.is_some()
+        && steps.iter().all(|step| step.key != new.key)
+        && (steps.iter()).any(|old| (old.position, &old.message) == (new.position, &new.message))
+        && matches!(new.source, StepType::Event(_));
+    (!new.is_pending() && new.position <= last && !continues)
+        .then(|| format!("completes {new:?} after position {last}"))
 }
 
 fn wrong_lease(steps: &[&StepRecord], given: &[StepRecord]) -> Option<String> {
@@ -90,6 +96,14 @@ mod tests {
 
     fn nap(position: u32) -> StepRecord {
         completed(timer("nap", NOW), position)
+    }
+
+    fn received(name: &str, event: &str) -> Effect {
+        changed(StepRecord {
+            source: StepType::Event(("paid".into(), "".into())),
+            message: Some(event.into()),
+            ..completed(timer(name, NOW), 3)
+        })
     }
 
     fn leased_with(timeline: Vec<StepRecord>) -> Vec<Effect> {
@@ -127,6 +141,7 @@ mod tests {
                 &|history| after(history, vec![changed(nap(3))]),
                 &|history| after(history, vec![changed(timer("nap", NOW))]),
                 &|history| after(history, vec![changed(completed(timer("other", NOW), 2))]),
+                &|history| after(history, vec![received("loser", "first"), received("next", "second")]),
                 &|history| after(history, leased_with(vec![])),
                 &|history| after(history, leased_with(vec![nap(3)])),
                 &|history| after(history, leased_with(vec![failed()])),
@@ -145,5 +160,8 @@ mod tests {
     fn accepts_valid_histories() {
         accept(super::check, &|history| after(history, leased_with(vec![nap(2)])));
         accept(super::check, &|history| after(history, opened_under(20 << 24)));
+        accept(super::check, &|history| {
+            after(history, vec![received("loser", "first"), received("next", "first")]);
+        });
     }
 }

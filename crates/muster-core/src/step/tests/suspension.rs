@@ -129,6 +129,7 @@ fn wait_receives_the_event_of_the_step_that_it_continues() {
     assert_eq!(continued(&mut bed, "other-key", "8").state, StepState::Pending);
     let (late, loser) = (continued(&mut bed, "late", "7"), bed.step(1, &named("loser")));
     assert_eq!((late.result, late.envelope), ("unread".into(), loser.envelope));
+    assert_eq!(late.position, loser.position);
 }
 
 #[test]
