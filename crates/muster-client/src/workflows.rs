@@ -282,8 +282,7 @@ pub struct ParentResult {
     pub state: JobState,
     /// The result that the parent's handler returned.
     pub result: Bytes,
-    /// True if `result` was omitted because an attempt receives at most 1 MiB of parent results. Use [`Client::get`] to
-    /// retrieve it.
+    /// True if `result` was omitted because of a size or memory limit. Use [`Client::get`] to retrieve it.
     pub left_out: bool,
     /// The parent's error. `None` if the parent succeeded.
     pub failure: Option<JobFailure>,

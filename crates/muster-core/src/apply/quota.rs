@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::JobSpec;
+use crate::level::Feature;
 use crate::memory::Demand;
 use crate::protocol::hash::FixedState;
 use crate::protocol::ids::Timestamp;
@@ -97,10 +98,11 @@ impl Core {
         let mut used = self.tenants[tenant].quota_use();
         used.jobs -= 1;
         used.bytes -= job.spec.bytes() + self.steps.bytes_of(job.spec.id);
+        let member = job.spec.member().filter(|_| self.has(Feature::ColdJobs));
         Planned {
             quotas: HashMap::from_iter([(tenant, (used, (0, 0)))]),
             demand: Demand::default(),
-            freed: job.spec.memory_as_child(),
+            freed: job.spec.memory_as_child() + member.map_or(0, |member| self.share_of_parent_results(member)),
         }
     }
 

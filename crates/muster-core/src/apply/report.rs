@@ -247,11 +247,8 @@ impl Core {
         reported: Option<(LeaseId, u64)>,
     ) -> JobState {
         if !self.may_grow(number, Growth::Optional) {
-            ending.shorten_error(if self.is_memory_exhausted() {
-                "memory"
-            } else {
-                "backlog"
-            });
+            let is_backlog = !self.is_memory_exhausted() && self.check_growth(number, Growth::Optional, 1).is_err();
+            ending.shorten_error(if is_backlog { "backlog" } else { "memory" });
         }
         let learn = matches!(
             ending,

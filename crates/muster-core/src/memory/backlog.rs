@@ -226,7 +226,9 @@ impl Core {
 
     /// Returns whether neither the memory nor the backlog prevents a job from growing.
     pub(crate) fn may_grow(&self, number: JobRef, growth: Growth) -> bool {
-        !self.is_memory_exhausted() && self.check_growth(number, growth, 1).is_ok()
+        let needs_reserve =
+            matches!(growth, Growth::Optional) && self.needs_reserve(self.tenant_of_job(number).id(), 1);
+        !self.is_memory_exhausted() && !needs_reserve && self.check_growth(number, growth, 1).is_ok()
     }
 
     /// Returns the budget for a job's steps and children. They may exceed the tenant's share of the backlog, because a

@@ -21,6 +21,8 @@ const SHARE: u64 = 4;
 /// checkpoint has written it. Jobs share such a payload in memory, but a checkpoint encodes it once per job and buffers
 /// it again in the store. Payloads that a command carries are paced by the log instead.
 const COPY_SURCHARGE: u64 = 2;
+/// The inverse of the fraction of the memory that a tenant beyond its share cannot fill with results, errors and logs.
+const RESERVE: u64 = 10;
 
 /// How much memory the commands of a log entry may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -216,5 +218,16 @@ impl Core {
         self.entry
             .memory
             .is_some_and(|budget| self.replicated_memory() >= budget.ceiling)
+    }
+
+    /// Returns whether `bytes` of an attempt's report would take a tenant beyond its share and into the reserve. Reports
+    /// cannot be rejected, so they could otherwise fill the memory that other tenants and finishing jobs need.
+    pub(crate) fn needs_reserve(&self, tenant: TenantId, bytes: u64) -> bool {
+        let budget = self.entry.memory.filter(|_| self.has(Feature::ColdJobs));
+        budget.is_some_and(|budget| {
+            let budget = MemoryBudget { backlog: 0, ..budget };
+            self.replicated_memory() + bytes + budget.limit / RESERVE > budget.ceiling
+                && self.admit_memory(budget, tenant, bytes).is_err()
+        })
     }
 }

@@ -209,18 +209,21 @@ fn a_timed_unique_key_counts_until_it_is_released() {
 }
 
 #[test]
-fn errors_are_truncated_when_memory_is_exhausted() {
-    let mut bed = Harness::new();
-    bed.enqueue(job(1));
-    bed.open(1, 1);
-    bed.memory_limit = 1;
-    let mut outcome = failed(true, 0);
-    if let AttemptOutcome::Failed { error, .. } = &mut outcome {
-        error.message = "é".repeat(2_000).into();
+fn errors_are_truncated_when_memory_is_nearly_full() {
+    for percent_used in [95, 200] {
+        let mut bed = Harness::new();
+        bed.enqueue(large(job(1), 10 * PAYLOAD));
+        bed.open(1, 1);
+        bed.memory_limit = bed.core.memory() * 100 / percent_used;
+        let mut outcome = failed(true, 0);
+        if let AttemptOutcome::Failed { error, .. } = &mut outcome {
+            error.message = "é".repeat(2_000).into();
+        }
+        assert_eq!(bed.end(1, outcome), ReportReply::Accepted(JobState::Retrying));
+        let message = bed.row(1).error.unwrap().message;
+        assert!(message.len() < 200 && message.contains("truncated"), "{message}");
+        assert!(message.contains("memory"), "{message}");
     }
-    assert_eq!(bed.end(1, outcome), ReportReply::Accepted(JobState::Retrying));
-    let message = bed.row(1).error.unwrap().message;
-    assert!(message.len() < 200 && message.contains("truncated"), "{message}");
 }
 
 #[test]

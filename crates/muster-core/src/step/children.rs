@@ -199,7 +199,8 @@ impl Core {
         self.load_parent_of(TenantRef::of(child.tenant), child.spec.id);
         let waiting: Vec<Key> = self.steps.parents_of(child.spec.id).cloned().collect();
         for key in waiting {
-            let is_too_large = self.is_memory_exhausted() && !self.is_small(key.0, child.result.len());
+            let is_full = self.is_memory_exhausted() || self.needs_reserve(child.tenant, child.result.len() as u64);
+            let is_too_large = is_full && !self.is_small(key.0, child.result.len());
             self.complete_step(&key, |step, used| {
                 step.finish_with(child, used);
                 if is_too_large {
@@ -256,7 +257,7 @@ fn check_options(child: &JobSpec) -> Result<(), Refusal> {
 
 fn memory_full(child: &JobRow) -> JobError {
     let message = format!(
-        "the cluster's memory was full when the child's result of {} bytes arrived; a redrive reads it from the history",
+        "the tenant had no memory left for the child's result of {} bytes; a redrive reads it from the history",
         child.result.len()
     );
     JobError {

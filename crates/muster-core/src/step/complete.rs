@@ -61,7 +61,7 @@ impl Step {
 }
 
 impl Core {
-    pub(super) fn tenant_of_job(&self, number: JobRef) -> TenantRef {
+    pub(crate) fn tenant_of_job(&self, number: JobRef) -> TenantRef {
         self.dispatch.lanes()[self.jobs[number].lane].tenant
     }
 

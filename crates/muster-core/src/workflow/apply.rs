@@ -5,7 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{EndCounts, Need, Parent, ParentEnd, ParentRow, WorkflowCommand, WorkflowJob, WorkflowRow};
-use super::{Graph, MemberEnd, NO_JOB, STORED_RESULTS_MAX, UNKNOWN, capacity, memory, parent_memory};
+use super::{
+    Graph, MemberEnd, NO_JOB, SMALL_RESULT_BYTES, STORED_RESULTS_MAX, UNKNOWN, capacity, memory, parent_memory,
+};
 use crate::apply::out_of_range;
 use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
@@ -342,7 +344,10 @@ impl Core {
     /// Stores the outcome of a finished workflow job if unfinished jobs depend on it, so that they can receive it when
     /// they start.
     pub(super) fn store_parent_outcome(&mut self, mut row: ParentRow) {
-        let kept_max = if self.is_memory_exhausted() {
+        let bytes = row.end.bytes();
+        let tenant = self.workflows.graphs.get(&row.workflow).map(|graph| graph.tenant);
+        let needs_reserve = |tenant| bytes > SMALL_RESULT_BYTES && self.needs_reserve(tenant, bytes as u64);
+        let kept_max = if self.is_memory_exhausted() || tenant.is_some_and(needs_reserve) {
             0
         } else {
             STORED_RESULTS_MAX
@@ -361,6 +366,17 @@ impl Core {
         graph.kept += row.end.bytes();
         self.workflows.memory.add(graph.tenant, parent_memory(&row));
         self.workflows.parents.insert(row);
+    }
+
+    /// Returns a workflow job's part of the memory for its dependencies' results, which is freed when it and the other
+    /// jobs that need them have finished.
+    pub(crate) fn share_of_parent_results(&self, member: &WorkflowJob) -> u64 {
+        let share = |parent: &Parent| {
+            let graph = self.workflows.graphs.get(&member.workflow)?;
+            let row = self.workflows.parents.get(&(member.workflow, parent.position))?;
+            (row.end.bytes() as u64).checked_div(graph.nodes[parent.position as usize].children.into())
+        };
+        member.parents.iter().filter_map(share).sum()
     }
 
     /// After a workflow job has finished, removes the stored outcomes of its dependencies that no other unfinished job

@@ -408,6 +408,29 @@ fn parent_results_beyond_size_limit_are_omitted() {
 }
 
 #[test]
+fn results_leave_memory_for_other_tenants_and_for_their_dependants() {
+    const LIMIT: u64 = 1 << 20;
+    let mut bed = Harness::new();
+    bed.memory_limit = LIMIT;
+    bed.open(1, 99);
+    let mut jobs: Vec<JobSpec> = (0..16).map(|position| member(position, &[])).collect();
+    jobs.extend((0..16).map(|position| member(16 + position, &[(position, Need::Succeeded)])));
+    bed.one(run(jobs));
+    for position in 0..16 {
+        let result = vec![7; if position < 15 { 80_000 } else { 100 }].into();
+        bed.end(at(position), AttemptOutcome::Succeeded { result });
+    }
+    let memory = bed.core.memory();
+    assert!((LIMIT * 80 / 100..LIMIT * 91 / 100).contains(&memory), "{memory}");
+    let is_omitted = |position| bed.core.parent_end(TenantId(1), FLOW, position).unwrap().left_out;
+    assert_eq!([0, 14, 15].map(is_omitted), [false, true, false]);
+    assert_eq!(
+        bed.end(at(16), with_children((1..=5).map(job).collect())),
+        ReportReply::Accepted(JobState::Succeeded)
+    );
+}
+
+#[test]
 fn purge_removes_workflows_of_tenant() {
     let mut bed = Harness::new();
     bed.set_tenant("shop", TenantSettings::default());

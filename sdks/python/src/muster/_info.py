@@ -275,7 +275,7 @@ class Parent:
     @property
     def result(self) -> Any:
         if self.omitted:
-            raise DecodeError(f"result: omitted, because the parents' results exceed 1 MiB; fetch job {self.job_id}")
+            raise DecodeError(f"result: omitted, because of a size or memory limit; fetch job {self.job_id}")
         return _json.decode("result", self.result_bytes)
 
 

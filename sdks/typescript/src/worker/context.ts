@@ -10,7 +10,7 @@ export interface ParentResult {
   state: JobState;
   result: unknown;
   error: JobFailure | undefined;
-  /** The result was omitted because the parents' results exceed 1 MiB. Read it with `muster.job(id).result()`. */
+  /** The result was omitted because of a size or memory limit. Read it with `muster.job(id).result()`. */
   omitted: boolean;
 }
 

@@ -219,6 +219,19 @@ fn large_result_is_not_stored_while_memory_is_exhausted() {
 }
 
 #[test]
+fn large_result_is_not_stored_in_the_last_tenth_of_the_memory() {
+    for (limit, state) in [(225_000, StepState::Failed), (250_000, StepState::Succeeded)] {
+        let mut bed = running(job(1));
+        bed.start(1, "large", job(2), false);
+        bed.keep(1, "earlier", &"x".repeat(10_000));
+        bed.memory_limit = limit;
+        let result = vec![0; 200_000].into();
+        bed.end(2, AttemptOutcome::Succeeded { result });
+        assert_eq!(bed.step(1, &named("large")).state, state, "{limit}");
+    }
+}
+
+#[test]
 fn steps_are_stored_until_the_backlog_reaches_twice_its_limit() {
     let mut bed = running(job(1));
     let result = "x".repeat(100_000);
