@@ -36,6 +36,8 @@ def test_worker_drains_if_it_cannot_start_a_process(start_worker, queue, tmp_pat
     # The first of these may find a spare process.
     isolated = [jobs.runaway.using(queue=queue).enqueue(str(tmp_path)) for _ in range(2)]
     worker.wait_for_log("Shutting down")
+    # This is the first signal, so it does not end the drain.
+    worker.terminate()
     eventually(lambda: outcomes(isolated[1])[0] == "handed_back")
     isolated[0].cancel(grace=0)
     (tmp_path / "release").touch()

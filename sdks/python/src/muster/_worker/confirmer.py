@@ -18,23 +18,22 @@ Confirmation: TypeAlias = pb.ConfirmStartResponse | Exception
 
 _TEMPORARY = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED", "ABORTED")
 _RETRY_SECONDS = 0.5
+_START_SECONDS = 60
 
 
 class Confirmer:
-    """The calls run concurrently on an event loop, whose thread starts with the first suspect."""
+    """The calls run on an event loop. It starts in advance, because a crash can be due to a lack of files."""
 
     def __init__(self, connection: Connection, post: Post) -> None:
         self._connection = connection
         self._post = post
-        self._loop: asyncio.AbstractEventLoop | None = None
         self._closed: Future[None] = Future()
+        started: Future[asyncio.AbstractEventLoop] = Future()
+        threading.Thread(target=lambda: asyncio.run(self._serve(started)), daemon=True).start()
+        self._loop = started.result(_START_SECONDS)
 
     def confirm(self, job: pb.LeasedJob, on_done: Callable[[Confirmation], None]) -> Future[None]:
         """Retries temporary errors until the returned future is cancelled. `on_done` runs on the main loop."""
-        if self._loop is None:
-            started: Future[asyncio.AbstractEventLoop] = Future()
-            threading.Thread(target=lambda: asyncio.run(self._serve(started)), daemon=True).start()
-            self._loop = started.result()
         request = pb.ConfirmStartRequest(job_id=job.id, fence=job.fence)
         return asyncio.run_coroutine_threadsafe(self._call(request, job.tenant, on_done), self._loop)
 

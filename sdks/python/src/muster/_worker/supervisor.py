@@ -74,6 +74,7 @@ class Supervisor:
         self._started = False
         self._connecting = False
         self._drained = False
+        self._was_stopped = False
         self._phase = Phase.WORKING
         self._phase_ends = float("inf")
         self._error: Exception | None = None
@@ -282,17 +283,21 @@ class Supervisor:
         """Drains the worker, which then exits with an error so that its process manager restarts it."""
         if self._phase is Phase.WORKING:
             self._error = WorkerError(message)
-            self._on_stop()
+            self._drain()
 
     def _on_stop(self) -> None:
         if self._phase is Phase.WORKING:
-            log.info("Shutting down; waiting up to %g s for running jobs", self._plan.drain)
-            self._pool.hand_back_waiting()
-            self._enter(Phase.DRAINING, self._plan.drain)
-        elif self._phase is not Phase.LEAVING:
+            self._drain()
+        elif self._phase is not Phase.LEAVING and self._was_stopped:
             log.info("Handing back running jobs immediately")
             self._pool.hand_back_all()
             self._enter(Phase.LEAVING, _BYE_SECONDS)
+        self._was_stopped = True
+
+    def _drain(self) -> None:
+        log.info("Shutting down; waiting up to %g s for running jobs", self._plan.drain)
+        self._pool.hand_back_waiting()
+        self._enter(Phase.DRAINING, self._plan.drain)
 
     def _enter(self, phase: Phase, seconds: float) -> None:
         self._phase, self._phase_ends = phase, time.monotonic() + seconds
