@@ -10,10 +10,11 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
+use uuid::Uuid;
 
 pub(crate) use self::settle::Blocked;
 use crate::backend::{Backend, Parameter};
-use crate::batch::{Batch, ClaimTime, ENCODING_INVALID, Failure, Texts};
+use crate::batch::{Batch, ClaimTime, ENCODING_INVALID, Entry, Failure, Texts};
 use crate::bisection::Bisection;
 use crate::settings::Server;
 use crate::{Database, Error, Table, metrics, row_security};
@@ -198,12 +199,11 @@ impl Session {
                 self.recover().await?;
             }
         }
-        let sending = sending.iter().flat_map(|batch| &batch.entries);
-        let sending: Vec<i64> = sending.map(|entry| entry.seq).collect();
+        let sending = sending.map_or(&[][..], |batch| &batch.entries);
         let claimed_at = ClaimTime::now();
-        let (rows, texts) = match self.claim_rows(skipped_tenants, &sending, true).await {
+        let (rows, texts) = match self.claim_rows(skipped_tenants, sending, true).await {
             Err(error) if error.is_conversion_failure() => {
-                let rows = self.claim_rows(skipped_tenants, &sending, false).await?;
+                let rows = self.claim_rows(skipped_tenants, sending, false).await?;
                 let texts = self.read_texts(&rows).await?;
                 (rows, Some(texts))
             }
@@ -212,13 +212,15 @@ impl Session {
         Ok(Batch::decode(&rows, texts.as_ref(), claimed_at)?)
     }
 
-    async fn claim_rows(&self, skipped: &[String], sending: &[i64], with_text: bool) -> Result<Vec<Row>, Error> {
-        let parameters: [Parameter<'_>; 5] = [
+    async fn claim_rows(&self, skipped: &[String], sending: &[Entry], with_text: bool) -> Result<Vec<Row>, Error> {
+        let (seqs, ids): (Vec<i64>, Vec<Uuid>) = sending.iter().map(|entry| (entry.seq, entry.id)).unzip();
+        let parameters: [Parameter<'_>; 6] = [
             (&skipped, Type::TEXT_ARRAY),
-            (&sending, Type::INT8_ARRAY),
+            (&seqs, Type::INT8_ARRAY),
             (&BATCH_ROWS_MAX, Type::INT8),
             (&BATCH_BYTES_MAX, Type::INT8),
             (&with_text, Type::BOOL),
+            (&ids, Type::UUID_ARRAY),
         ];
         self.backend.query(&self.claim, &parameters).await
     }

@@ -1,6 +1,6 @@
 -- Selects the next batch and records it as a claim. It follows tenants.sql.
--- $1: tenants to skip. $2: rows that are being sent. $3: maximum number of rows. $4: size at which the batch is full.
--- $5: whether to return the text columns.
+-- $1: tenants to skip. $2: the seq of each row that is being sent. $3: maximum number of rows. $4: size at which the batch is full.
+-- $5: whether to return the text columns. $6: the ids of the rows in $2, whose seq a new row can have after a reset.
 , ready AS (
     SELECT tenant, random() AS turn FROM tenants WHERE tenant <> ALL ($1::text[]) ORDER BY turn LIMIT 256
 ), candidates AS (
@@ -8,7 +8,8 @@
     FROM ready, LATERAL (
         -- With an equality, the planner could use the primary key and scan the backlogs of other tenants.
         SELECT * FROM {table}
-        WHERE tenant BETWEEN ready.tenant AND ready.tenant AND error_reason IS NULL AND seq <> ALL ($2::bigint[])
+        WHERE tenant BETWEEN ready.tenant AND ready.tenant AND error_reason IS NULL
+            AND (seq <> ALL ($2::bigint[]) OR id NOT IN (SELECT unnest($6::uuid[])))
         ORDER BY tenant, seq
         LIMIT (SELECT $3::bigint / count(*) FROM ready)
     ) oldest
