@@ -174,7 +174,12 @@ impl Core {
     fn is_fanning_out(&self, parent: JobRef, child: &JobSpec) -> bool {
         let steps = || self.steps.of(self.jobs[parent].spec.id);
         let waits = steps().filter(|step| step.source != StepSource::Function);
-        let last_completed = waits.map(|step| step.position).max().unwrap_or(0);
+        // A wait that continues another one has that step's position, but completed when it was opened.
+        let completed = |step: &Step| match step.source {
+            StepSource::Event { .. } if !step.is_pending() => step.position.max(step.opened),
+            _ => step.position,
+        };
+        let last_completed = waits.map(completed).max().unwrap_or(0);
         steps().any(|step| match step.source {
             StepSource::Child { detached, .. } => {
                 step.opened > last_completed && (!detached || child.owning_parent().is_none())

@@ -138,6 +138,17 @@ fn abandoned_and_detached_children_do_not_block_their_parent_on_a_full_quota() {
 }
 
 #[test]
+fn event_that_is_passed_on_permits_the_next_child_on_a_full_quota() {
+    let mut bed = running(job(1));
+    bed.jobs_max(1);
+    bed.wait(1, "loser", event(0));
+    bed.publish_paid(8, "unread", 0);
+    bed.start(1, "slow", job(2), false);
+    bed.wait(1, "winner", event_after("loser", "7", 0));
+    assert!(matches!(bed.start(1, "next", job(3), false), Reply::Steps(_)));
+}
+
+#[test]
 fn chain_of_detached_children_exceeds_the_quota_only_to_the_maximum_depth() {
     let mut bed = running(job(1));
     bed.jobs_max(1);
