@@ -368,13 +368,14 @@ impl Core {
         self.workflows.parents.insert(row);
     }
 
-    /// Returns a workflow job's part of the memory for its dependencies' results, which is freed when it and the other
-    /// jobs that need them have finished.
+    /// Returns a workflow job's part of the memory for its dependencies' results. Only the last job that needs a result
+    /// frees it, but the others must be able to finish first. Their parts add up to less than the result.
     pub(crate) fn share_of_parent_results(&self, member: &WorkflowJob) -> u64 {
         let share = |parent: &Parent| {
             let graph = self.workflows.graphs.get(&member.workflow)?;
             let row = self.workflows.parents.get(&(member.workflow, parent.position))?;
-            (row.end.bytes() as u64).checked_div(graph.nodes[parent.position as usize].children.into())
+            let is_last = graph.nodes[parent.position as usize].children == 1;
+            Some((row.end.bytes() / if is_last { 1 } else { graph.nodes.len() }) as u64)
         };
         member.parents.iter().filter_map(share).sum()
     }
