@@ -82,6 +82,8 @@ pub(crate) type Texts = HashMap<i64, Result<Row, Failure>>;
 pub(crate) struct Entry {
     pub seq: i64,
     pub id: Uuid,
+    /// The row's `xmin`, which changes if the row is updated or replaced.
+    pub version: i64,
     pub tenant: String,
     pub job: Result<v1::JobSpec, Failure>,
 }
@@ -132,7 +134,13 @@ impl Batch {
                 Some(Some(Ok(text))) => to_job(text, id, &tenant, &mut parsed),
                 None => to_job(row, id, &tenant, &mut parsed),
             };
-            entries.push(Entry { seq, id, tenant, job });
+            entries.push(Entry {
+                seq,
+                id,
+                version: row.try_get(10)?,
+                tenant,
+                job,
+            });
         }
         Ok(Some(Self {
             claim: first.try_get(8)?,

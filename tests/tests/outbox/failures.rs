@@ -267,23 +267,51 @@ async fn an_outage_of_all_nodes_is_not_logged_on_every_attempt() {
     assert_eq!(relay.log()[earlier..].matches("the cluster is unavailable").count(), 1);
 }
 
-#[tokio::test]
-async fn row_that_reuses_the_seq_of_a_row_in_flight_is_sent() {
+/// Relays row 1, and runs `change` while the rows 2 to 4 are being sent. Returns when no row is pending.
+async fn change_rows_in_flight(change: impl AsyncFnOnce(&Outbox)) -> Outbox {
     let outbox = Outbox::start().await;
     let _relay = outbox.relay();
     outbox.insert_ordered("default", 1, 1, 1).await;
     outbox.relayed("true").await;
-    let nodes = outbox.cluster.ids();
-    nodes.iter().for_each(|id| outbox.cluster.pause(*id));
+    for id in outbox.cluster.ids() {
+        outbox.cluster.pause(id);
+    }
     outbox.insert_ordered("default", 2, 4, 1).await;
     let is_claimed = || async { (outbox.count("muster_outbox_claims").await > 0).then_some(()) };
     eventually("the rows are claimed", WAIT, is_claimed).await;
-    outbox.sql("TRUNCATE muster_outbox RESTART IDENTITY").await;
-    outbox.insert_ordered("default", 5, 9, 1).await;
-    nodes.iter().for_each(|id| outbox.cluster.resume(*id));
+    change(&outbox).await;
+    for id in outbox.cluster.ids() {
+        outbox.cluster.resume(id);
+    }
     outbox.relayed("true").await;
+    outbox
+}
+
+#[tokio::test]
+async fn row_that_reuses_the_seq_of_a_row_in_flight_is_sent() {
+    let outbox = change_rows_in_flight(async |outbox| {
+        outbox.sql("TRUNCATE muster_outbox RESTART IDENTITY").await;
+        outbox.insert_ordered("default", 5, 9, 1).await;
+    })
+    .await;
     let numbers = assert_ordered(&all_jobs(&outbox.cluster.client().await).await);
     assert!(numbers.ends_with(&[5, 6, 7, 8, 9]), "{numbers:?}");
+}
+
+#[tokio::test]
+async fn update_of_a_row_in_flight_is_not_lost_silently() {
+    let update = "UPDATE muster_outbox SET payload = '7' WHERE seq = 3; UPDATE muster_outbox SET kind = kind";
+    let outbox = change_rows_in_flight(async |outbox| outbox.sql(update).await).await;
+    let client = outbox.cluster.client().await;
+    let jobs = all_jobs(&client).await;
+    assert_eq!(assert_ordered(&jobs), [1, 2, 3, 4]);
+    let third = jobs.iter().find(|job| job.metadata["n"] == "3").unwrap();
+    // The update is in time if the first call has timed out without reaching the cluster.
+    let has_update = client.get(third.id).await.unwrap().payload == "7";
+    let conflicts = "muster_outbox WHERE seq = 3 AND error_reason = 'JOB_CONFLICT' AND sent_at IS NOT NULL";
+    let expected = i64::from(!has_update);
+    let found = (outbox.count(conflicts).await, outbox.count("muster_outbox").await);
+    assert_eq!(found, (expected, expected));
 }
 
 #[tokio::test]

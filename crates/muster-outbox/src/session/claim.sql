@@ -7,7 +7,7 @@
     SELECT turn, oldest.*, sum(bytes) OVER (ORDER BY turn, oldest.tenant, seq ROWS UNBOUNDED PRECEDING) - bytes AS bytes_before
     FROM ready, LATERAL (
         -- With an equality, the planner could use the primary key and scan the backlogs of other tenants.
-        SELECT * FROM {table}
+        SELECT *, xmin AS version FROM {table}
         WHERE tenant BETWEEN ready.tenant AND ready.tenant AND error_reason IS NULL
             AND (seq <> ALL ($2::bigint[]) OR id NOT IN (SELECT unnest($6::uuid[])))
         ORDER BY tenant, seq
@@ -23,6 +23,7 @@ SELECT seq, CASE WHEN $5::boolean THEN kind END, CASE WHEN $5 THEN queue END, CA
     -- The margin covers the lifetime of the claim and differences between clocks.
     coalesce(sent_at < now() - interval '23 hours 55 minutes', false)
         -- A row that was locked has its time in an older claim. The first condition permits an index scan.
-        OR seq = ANY (ARRAY(SELECT unnest(seqs) FROM {claims} WHERE claim > 0 AND sent_at < now() - interval '23 hours 55 minutes'))
+        OR seq = ANY (ARRAY(SELECT unnest(seqs) FROM {claims} WHERE claim > 0 AND sent_at < now() - interval '23 hours 55 minutes')),
+    version::text::bigint
 FROM batch
 ORDER BY turn, tenant, seq

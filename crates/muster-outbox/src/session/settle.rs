@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::Ordering;
 
 use tokio_postgres::types::Type;
-use uuid::Uuid;
 
 use super::Session;
 use crate::backend::Parameter;
@@ -25,8 +24,8 @@ const RETAIN: &str = ", retained AS (
 /// timeout applies to their row locks.
 const SETTLED: &str = "SELECT set_config('lock_timeout', '100ms', true), ARRAY(TABLE locked), ARRAY(TABLE protected)";
 
-/// An outbox row that must be deleted or updated: its tenant, and its sequence number, id and outcome.
-type Change<'a> = (&'a str, (i64, Uuid, &'a Outcome));
+/// An outbox row that must be deleted or updated: its tenant, and its sequence number, version and outcome.
+type Change<'a> = (&'a str, (i64, i64, &'a Outcome));
 
 /// The tenants that have a row that could not be deleted or updated, each with the first cause.
 pub(crate) type Blocked = BTreeMap<String, Failure>;
@@ -37,7 +36,7 @@ pub(crate) type Blocked = BTreeMap<String, Failure>;
 struct Settlement {
     claim: i64,
     seqs: Vec<i64>,
-    ids: Vec<Uuid>,
+    versions: Vec<i64>,
     confirmed: Vec<i64>,
     unknown: Vec<i64>,
     rejected: Vec<i64>,
@@ -102,7 +101,7 @@ impl Session {
         let mut changes: Vec<Change<'_>> = Vec::with_capacity(outcomes.len());
         for (entry, outcome) in batch.entries.iter().zip(outcomes) {
             if !matches!(outcome, Outcome::Deferred(_) | Outcome::Skipped) {
-                changes.push((entry.tenant.as_str(), (entry.seq, entry.id, outcome)));
+                changes.push((entry.tenant.as_str(), (entry.seq, entry.version, outcome)));
             }
         }
         let mut rows = self.settlement(batch.claim, &changes);
@@ -155,9 +154,9 @@ impl Session {
             claim,
             ..Settlement::default()
         };
-        for &(_, (seq, id, outcome)) in changes {
+        for &(_, (seq, version, outcome)) in changes {
             rows.seqs.push(seq);
-            rows.ids.push(id);
+            rows.versions.push(version);
             match outcome {
                 Outcome::Confirmed => rows.confirmed.push(seq),
                 Outcome::Unknown(_) => rows.unknown.push(seq),
@@ -185,7 +184,7 @@ impl Session {
             (&skip_locked, Type::BOOL),
             (&rows.still_claimed, Type::INT8_ARRAY),
             (&rows.seqs, Type::INT8_ARRAY),
-            (&rows.ids, Type::UUID_ARRAY),
+            (&rows.versions, Type::INT8_ARRAY),
         ];
         let row = self.backend.query_one(&self.settle, &parameters).await?;
         let (locked, protected): (Vec<i64>, Vec<i64>) = (row.try_get(1)?, row.try_get(2)?);
