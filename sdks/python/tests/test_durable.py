@@ -459,6 +459,42 @@ def test_failure_lets_running_steps_finish_and_starts_no_others(app, error, outc
     assert (attempt.outcome, attempt.exception, attempt.steps) == (outcome, error, {"nested": 1, "charge": 1})
 
 
+@pytest.mark.parametrize("step", ["function", "child"])
+def test_failure_reaches_the_handler_through_cleanup_while_another_task_waits(app, pack, step):
+    async def handler(job):
+        async def fail():
+            try:
+                await (job.astep("a", lambda: 1 / 0) if step == "function" else job.acall("a", pack.prepare(1)))
+            finally:
+                await asyncio.sleep(0.01)
+
+        await asyncio.gather(fail(), job.asleep_for("rest", 1))
+
+    failed = [child("a", "failed", 2)] if step == "child" else []
+    assert run_once(app, handler, record("rest"), *failed).HasField("failed")
+
+
+def test_job_suspends_if_another_task_has_handled_its_failure(app):
+    async def handler(job):
+        await asyncio.gather(job.astep("a", lambda: 1 / 0), job.asleep_for("rest", 1), return_exceptions=True)
+
+    assert awaited(run_once(app, handler, record("rest"), time_left={"nanos": 200_000_000})) == (["rest"], 1)
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="TaskGroup needs Python 3.11")
+@pytest.mark.parametrize(("error", "outcome"), [(muster.Permanent("no"), "permanent"), (muster.Snooze(1), "snoozed")])
+def test_only_exception_of_a_task_group_decides_the_outcome(app, error, outcome):
+    async def fail():
+        raise error
+
+    async def handler(job):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(job.astep("fail", fail))
+
+    report = run_once(app, handler)
+    assert report.failed.not_retryable if outcome == "permanent" else report.HasField(outcome)
+
+
 def test_failure_lets_a_step_of_another_thread_finish(app):
     running, contexts = threading.Event(), []
 

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setImmediate } from "node:timers/promises";
+import { setImmediate, setTimeout } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { ChildFailed, defineJob, Snooze, StepFailed } from "muster-jobs";
@@ -112,6 +112,15 @@ test("an asynchronous schema does not let a later branch take the signal of an e
     { signals: { go: [1, 2] }, childResults: { c: 1 } },
   );
   assert.deepEqual(result, [2, 1]);
+});
+
+test("a failure reaches the handler through a finally block while another branch waits", async () => {
+  const broken = new Error("broken");
+  const send = (job) => job.step("send", () => Promise.reject(broken)).finally(() => setTimeout(10));
+  const { error } = await run((job) => Promise.all([send(job), job.receive("approval")]));
+  assert.equal(error, broken);
+  const handled = async (job) => void (await Promise.allSettled([send(job), job.sleepFor("rest", 1)]));
+  assert.equal((await run(handled)).outcome, "succeeded");
 });
 
 test("a branch whose turn comes after the handler has returned does not continue", async (t) => {

@@ -130,6 +130,9 @@ class Steps:
             token = _FUNCTIONS.set((*_FUNCTIONS.get(), (self, name)))
             try:
                 yield
+            except Exception:
+                self.suspension.note_failure()
+                raise
             finally:
                 _FUNCTIONS.reset(token)
 
@@ -336,4 +339,5 @@ class Steps:
             else StepFailed(record.name, error_type, message)
         )
         self._uncompensated[failure] = Failure(context, failure, failed)
+        self.suspension.note_failure()
         raise failure

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, InvalidStateError, wait
 from dataclasses import dataclass, field
@@ -27,6 +28,8 @@ StepKey: TypeAlias = tuple[str, int]
 # How long other branches have to make their next step call. A nested `asyncio.gather` needs about two iterations.
 _SETTLE_ITERATIONS = 16
 _SETTLE_THREAD_SECONDS = 0.05
+# How long a step's failure has to reach the handler, for example through a `finally` block, while other branches wait.
+_FAILURE_SECONDS = 2
 # How long an async handler has to exit after `Suspended` was raised in one of its other tasks or threads.
 _UNWIND_SECONDS = 5
 # How long before its timeout a failed attempt stops waiting for steps, so that its own error is reported.
@@ -92,6 +95,8 @@ class Suspension:
         self._activity = 0
         self._waiters: list[_Waiter] = []
         self._has_threads = False
+        # The branches in which a step has failed and that have not waited since, with the end of their time for that.
+        self._failures: dict[object, float] = {}
         # The handler's task or thread, once the handler has raised an exception.
         self._failed_branch: object = None
         self._drain_wakeup: Future[None] = Future()
@@ -145,6 +150,13 @@ class Suspension:
             self._activity += 1
             self._has_threads |= threading.get_ident() != self._context._thread
 
+    def note_failure(self) -> None:
+        """Postpones the suspension, which would discard the exception that the calling branch is about to receive."""
+        left = self._context.time_left
+        with self.lock:
+            seconds = _FAILURE_SECONDS if left is None else min(_FAILURE_SECONDS, left / 2)
+            self._failures[current_branch()] = time.monotonic() + seconds
+
     @contextlib.contextmanager
     def in_flight(self) -> Iterator[None]:
         """Postpones the suspension while a step's function or a call runs."""
@@ -174,11 +186,13 @@ class Suspension:
         waiter, settled_at = _Waiter(pending, optional, snoozed, current_task() is not None), None
         with self.lock:
             self._waiters.append(waiter)
+            self._failures.pop(current_branch(), None)
         try:
             while True:
                 with self.lock:
                     self.raise_if_decided()
-                    if settled_at == self._activity and not self._in_flight:
+                    delay = max(self._failures.values(), default=0) - time.monotonic()
+                    if settled_at == self._activity and not self._in_flight and delay <= 0:
                         self._suspend_if_all_wait()
                     self.raise_if_decided()
                     if waiter.needed <= 0:
@@ -188,6 +202,8 @@ class Suspension:
                 self._context.raise_if_stopped()
                 if settled_at is None:
                     yield Branch(waiter.block, waiter.ablock)
+                elif delay > 0:
+                    yield _wait_until_done(waiter.wakeup, delay)
                 else:
                     yield Branch(self._check_no_task_is_blocked, self._let_tasks_run)
                     if self._has_threads and self.report is None:

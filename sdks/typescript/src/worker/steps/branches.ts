@@ -1,8 +1,12 @@
 // Tracks the concurrent branches of a handler, and ends the attempt once each of them is waiting.
 
-import { setImmediate } from "node:timers";
+import { clearTimeout, setImmediate, setTimeout } from "node:timers";
+import { SECOND } from "../../core/time.js";
 import type { StepIdJson } from "../../gen/muster/v1/jobs_pb.js";
 import { keyOf } from "./journal.js";
+
+/** How long a step's failure has to reach the handler, for example through a `finally` block, while other branches wait. */
+const FAILURE_TIME = 2 * SECOND;
 
 /** The pending steps that a job or branch waits for, and how many of them must complete. */
 export interface Suspension {
@@ -35,6 +39,7 @@ export class Branches {
   readonly #turns: { position: number; run(): Promise<void> }[] = [];
   #takingTurns = false;
   #inFlight = 0;
+  #failureTimer: NodeJS.Timeout | undefined;
   #checkScheduled = false;
   #ended = false;
   interruption: Interruption | undefined;
@@ -52,6 +57,20 @@ export class Branches {
       this.#inFlight--;
       this.#scheduleCheck();
     }
+  }
+
+  /**
+   * Postpones the suspension, which would discard the error that a branch is about to receive, if there are other branches.
+   * `ownWork` is the number of `track` calls that the caller is in.
+   */
+  noteFailure(timeLeft: number, ownWork: number): void {
+    if (this.closed || (this.#waiters.size === 0 && this.#inFlight <= ownWork && this.#turns.length === 0)) return;
+    clearTimeout(this.#failureTimer);
+    const end = (): void => {
+      this.#failureTimer = undefined;
+      this.#scheduleCheck();
+    };
+    this.#failureTimer = setTimeout(end, Math.min(FAILURE_TIME, timeLeft / 2));
   }
 
   /** Resolves once `blockedOn` returns `undefined`, and never if the handler is interrupted first. */
@@ -111,6 +130,8 @@ export class Branches {
     if (error) for (const waiter of this.#waiters) waiter.reject(error);
     else this.#turns.length = 0;
     this.#waiters.clear();
+    clearTimeout(this.#failureTimer);
+    this.#failureTimer = undefined;
   }
 
   /** The check runs after all microtasks, when every branch that could continue has made its next call. */
@@ -125,7 +146,7 @@ export class Branches {
 
   get #canEnd(): boolean {
     if (this.#ended || this.closed || this.#inFlight > 0) return false;
-    return this.#waiters.size > 0 || this.interruption !== undefined;
+    return (this.#waiters.size > 0 && !this.#failureTimer) || this.interruption !== undefined;
   }
 
   #end(): void {

@@ -64,6 +64,7 @@ export class Steps {
     const state = jobState(first.childState) ?? "succeeded";
     const error = state === "succeeded" ? new StepFailed(name, cause) : new ChildFailed(name, cause, childId, state);
     this.failures.add(error, [first, ...others]);
+    this.branches.noteFailure(this.owner.timeLeft(), 1);
     throw error;
   }
 
@@ -97,6 +98,7 @@ export class Steps {
     } catch (error) {
       // The handler may catch the error and try the step again.
       this.journal.release(name);
+      this.branches.noteFailure(this.owner.timeLeft(), 0);
       throw error;
     }
     const fail = async (): Promise<never> => this.throwFailure(failed, []);
