@@ -234,6 +234,14 @@ impl Core {
             while let Some(due) = self.batches.rows.get(&key).and_then(BatchRow::due_callback) {
                 self.enqueue_callback(key, due);
             }
+            // A batch that has succeeded cannot be resumed, so it will never need its failure callback.
+            if self.has(Feature::ColdJobs) && self.batches.rows.get(&key).is_some_and(BatchRow::has_succeeded) {
+                self.batches.change(key, |row| {
+                    for callback in &mut row.callbacks {
+                        Arc::make_mut(&mut callback.job).payload = Payload::default();
+                    }
+                });
+            }
         }
         for _ in 0..FORGET_MAX {
             let Some((_, key)) = self.batches.index.leaving.first().filter(|(at, _)| *at <= now) else {

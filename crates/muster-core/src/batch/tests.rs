@@ -419,3 +419,14 @@ fn expired_batch_job_is_retained_as_long_as_dead_job() {
     });
     assert_eq!(days, (1, 14));
 }
+
+#[test]
+fn succeeded_batch_drops_the_payload_of_its_unused_callback() {
+    for (level, bytes) in [(THIRD_RELEASE, 1_000), (LEVEL_MAX, 0)] {
+        let mut bed = Harness::at_level(level);
+        let mut batch = new_batch(OUTER, None, &[Failure]);
+        batch.callbacks[0].payload.data = vec![7; 1_000].into();
+        bed.all(vec![BatchCommand::Open(batch).into(), seal(OUTER)]);
+        assert_eq!(row(&bed, OUTER).callbacks[0].job.payload.data.len(), bytes);
+    }
+}
