@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::row::{Envelope, OrphanRow, Step, StepRow, StepSource, StepState};
-use super::table::Key;
+use super::table::{BYTES_BEYOND_SHARE, Key};
 
 use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
@@ -18,9 +18,6 @@ use crate::protocol::ids::{JobId, LogIndex, Name, TenantId};
 use crate::protocol::reply::{Event, Refusal};
 use crate::ranges::{STEP_BYTES_MAX, STEPS_BYTES_MAX};
 
-/// The size of steps and signals that a job may store even if its tenant has used its share of the memory, because
-/// they help the job to finish.
-const BYTES_BEYOND_SHARE: u64 = 64 << 10;
 /// The size up to which a step's data is also exempt from the share, so that a job with large steps can still wait.
 const SMALL_STEP_BYTES: usize = 256;
 
@@ -73,6 +70,20 @@ impl Core {
     /// Returns whether a job may store `bytes` more bytes of step data even if its tenant has used its share of the memory.
     pub(super) fn is_small(&self, job: JobId, bytes: usize) -> bool {
         bytes <= SMALL_STEP_BYTES || self.steps.bytes_of(job) + bytes as u64 <= BYTES_BEYOND_SHARE
+    }
+
+    /// Returns whether no pinned job of its tenant has larger steps than this job. One job may exceed the share, because
+    /// partly finished jobs could otherwise fill it and all wait for each other. Other jobs may be cold on some replicas.
+    pub(super) fn has_largest_steps(&self, number: JobRef) -> bool {
+        let id = self.jobs[number].spec.id;
+        let is_pinned = |job| {
+            self.resident_number(job)
+                .is_some_and(|number| self.jobs[number].is_pinned)
+        };
+        let mut largest = self.steps.largest(self.tenant_of_job(number).id());
+        largest
+            .find(|(_, job)| is_pinned(*job))
+            .is_none_or(|(_, job)| job == id)
     }
 
     /// Checks that a job may use `memory` more bytes for steps or signals that have `bytes` bytes of data.

@@ -7,7 +7,7 @@ use crate::apply::out_of_range;
 use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::level::Feature;
-use crate::memory::Demand;
+use crate::memory::{Demand, Growth};
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::JobId;
 use crate::protocol::reply::{Refusal, Reply};
@@ -64,7 +64,11 @@ impl Core {
                 .ok_or(Refusal::StepKept { name: step.name });
         }
         self.check_step_limits(report.job, 1, step.bytes())?;
-        self.check_step_memory(number, step.result.len(), step.memory())?;
+        if let Err(refusal) = self.check_step_memory(number, step.result.len(), step.memory())
+            && !(self.has_largest_steps(number) && self.may_grow(number, Growth::Progress))
+        {
+            return Err(refusal);
+        }
         step.opened = self.next_position(report.job);
         let position = step.opened;
         self.record_step(number, step, position);

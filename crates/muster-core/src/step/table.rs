@@ -12,6 +12,10 @@ use crate::storage::rows::{Rows, Stored};
 /// the job's totals.
 const STEP_MEMORY: u64 = 512;
 
+/// The size of steps and signals that a job may store even if its tenant has used its share of the memory, because
+/// they help the job to finish.
+pub(super) const BYTES_BEYOND_SHARE: u64 = 64 << 10;
+
 /// The key of a step's row: the job, the signal number and the name.
 pub(super) type Key = <StepRow as Stored>::Key;
 /// The tenant, name and key of an event.
@@ -55,6 +59,10 @@ pub(super) struct Totals {
 }
 
 impl Totals {
+    fn bytes(&self) -> u64 {
+        (self.step_bytes + self.signal_bytes) as u64
+    }
+
     fn update(&mut self, step: &Step, sign: isize) {
         let is_signal = step.signal_number() != 0;
         let add = |total: &mut usize, applies: bool, amount: usize| {
@@ -88,6 +96,8 @@ pub(super) struct Index {
     /// Each unfinished child job with a step that waits for it. A child has several such steps only if its parent was
     /// redriven more than once.
     children: BTreeSet<(JobId, Key)>,
+    /// The jobs whose steps exceed [`BYTES_BEYOND_SHARE`], by tenant and size.
+    large: BTreeSet<(TenantId, u64, JobId)>,
 }
 
 fn toggle<T: Ord>(set: &mut BTreeSet<T>, item: T, is_present: bool) {
@@ -103,7 +113,13 @@ impl Index {
     pub(super) fn update(&mut self, row: &StepRow, is_present: bool) {
         let step = &row.step;
         let totals = self.totals.entry(row.job).or_default();
+        let before = totals.bytes();
         totals.update(step, if is_present { 1 } else { -1 });
+        for (bytes, is_current) in [(before, false), (totals.bytes(), true)] {
+            if bytes > BYTES_BEYOND_SHARE {
+                toggle(&mut self.large, (row.tenant, bytes, row.job), is_current);
+            }
+        }
         if totals.rows == 0 {
             self.totals.remove(&row.job);
         }
@@ -185,8 +201,13 @@ impl Steps {
 
     /// Returns the bytes of a job's steps and signals that count towards its tenant's quota.
     pub(crate) fn bytes_of(&self, job: JobId) -> u64 {
-        let totals = self.totals(job);
-        (totals.step_bytes + totals.signal_bytes) as u64
+        self.totals(job).bytes()
+    }
+
+    /// Returns a tenant's jobs whose steps exceed [`BYTES_BEYOND_SHARE`], with those sizes, starting with the largest.
+    pub(super) fn largest(&self, tenant: TenantId) -> impl Iterator<Item = (u64, JobId)> {
+        let own = (tenant, 0, JobId(0))..=(tenant, u64::MAX, JobId(u128::MAX));
+        self.index.large.range(own).rev().map(|(_, bytes, job)| (*bytes, *job))
     }
 
     /// Returns whether the job's handler has opened a wait. Such a job counts as running for its unique key.

@@ -258,7 +258,7 @@ fn job_with_large_steps_can_wait_beyond_the_memory_share() {
     let mut bed = running(job(1));
     bed.keep(1, "large", &"x".repeat(200_000));
     bed.memory_limit = 230_000;
-    assert!(error_of(bed.keep(1, "more", &"x".repeat(1_000))).contains("memory_limit"));
+    assert!(error_of(bed.send(1, "more", "id", &"x".repeat(1_000))).contains("memory_limit"));
     bed.wait(1, "nap", NewWait::Sleep(5));
     bed.call(1, "child", job(2));
 }

@@ -152,6 +152,24 @@ fn steps_from_before_the_upgrade_are_kept_in_order() {
 }
 
 #[test]
+fn job_with_the_largest_steps_can_finish_beyond_its_tenants_share() {
+    let mut bed = running(job(1));
+    bed.enqueue(job(2));
+    let result = "x".repeat(100_000);
+    for (job, name) in [(1, "a"), (1, "b"), (1, "c"), (1, "d"), (2, "a"), (2, "b"), (2, "c")] {
+        assert_eq!(bed.keep(job, name, &result), Reply::Done);
+    }
+    bed.memory_limit = 880_000;
+    let is_rejected = |reply| matches!(reply, Reply::Refused(Refusal::MemoryFull(_)));
+    assert!(is_rejected(bed.keep(2, "d", &result)));
+    assert_eq!(bed.keep(1, "e", &result), Reply::Done);
+    assert_eq!(bed.keep(1, "f", &result), Reply::Done);
+    assert!(is_rejected(bed.keep(1, "beyond the limit", &result)));
+    bed.end(1, succeeded());
+    assert_eq!(bed.keep(2, "d", &result), Reply::Done);
+}
+
+#[test]
 fn name_of_another_type_is_rejected() {
     let mut bed = running(job(1));
     bed.keep(1, "charge", "17");
