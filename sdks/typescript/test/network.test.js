@@ -124,14 +124,33 @@ describe("network faults", () => {
     assert.deepEqual([...new Set(calls.flatMap(({ body }) => body.jobs?.[0].id ?? []))], ids);
   });
 
-  test("a worker whose connection goes silent stops its handler and reconnects", async (t) => {
+  /** Forwards TCP connections to the node. */
+  async function tcpProxy(t) {
     const sockets = [];
     const server = createTcpServer((near) => {
       const far = connect(new URL(cluster.address).port, "127.0.0.1");
       for (const socket of [near, far]) sockets.push(socket.on("error", () => {}));
       near.pipe(far).pipe(near);
     });
-    const address = await listen(t, server);
+    return { address: await listen(t, server), sockets };
+  }
+
+  test("an idle worker reconnects after its pings have timed out", async (t) => {
+    const { address, sockets } = await tcpProxy(t);
+    const [idle, muster] = [defineJob("idle"), new Muster({ address, onlyGivenAddresses: true })];
+    const done = run(
+      t,
+      muster.worker({ logger: QUIET, sessionTtl: "2s" }).handle(idle, () => "done"),
+    );
+    t.after(() => sockets.forEach((socket) => socket.destroy()));
+    const direct = new Muster({ address: cluster.address, timeout: "90s" });
+    await (await direct.enqueue(idle, {})).wait(WAIT);
+    for (const socket of sockets) socket.unpipe().pause();
+    assert.equal(await Promise.race([(await direct.enqueue(idle, {})).result(WAIT), done]), "done");
+  });
+
+  test("a worker whose connection goes silent stops its handler and reconnects", async (t) => {
+    const { address, sockets } = await tcpProxy(t);
     const cutOff = defineJob("cut-off", { maxCrashes: 100 });
     let first;
     void run(

@@ -1,3 +1,4 @@
+import type { ClientHttp2Stream } from "node:http2";
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { ConnectError, createClient, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
@@ -26,6 +27,17 @@ function clusterReason(error: ConnectError): string | undefined {
   return undefined;
 }
 
+function ignore(): void {}
+
+/** A failed HTTP/2 session emits its error after those of its streams, when an aborted manager no longer listens. */
+class SessionManager extends Http2SessionManager {
+  override async request(...args: Parameters<Http2SessionManager["request"]>): Promise<ClientHttp2Stream> {
+    const stream = await super.request(...args);
+    stream.session?.off("error", ignore).on("error", ignore);
+    return stream;
+  }
+}
+
 /** A gRPC connection to one node. */
 export class Connection {
   readonly transport: Transport;
@@ -36,7 +48,7 @@ export class Connection {
     private readonly settings: Settings,
   ) {
     // Pings detect a dead connection while the worker is idle.
-    this.#manager = new Http2SessionManager(
+    this.#manager = new SessionManager(
       address,
       { pingIntervalMs: 10 * SECOND, pingTimeoutMs: 20 * SECOND },
       { ...currentTls(settings), maxSessionMemory: 128 },
