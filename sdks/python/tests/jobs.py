@@ -65,6 +65,12 @@ async def ship(parcel: Parcel) -> Parcel:
     return parcel
 
 
+@app.job("close-stderr", max_attempts=1)
+def close_stderr():
+    sys.stderr.close()
+    raise KeyError("cannot be logged")
+
+
 @app.job("fail", backoff=IMMEDIATELY, max_attempts=2)
 def fail(how: str):
     job = muster.current()

@@ -66,6 +66,12 @@ def test_forked_child_exits_when_it_leaves_the_handler(start_worker, queue):
     assert "failed on attempt" not in worker.log()
 
 
+def test_failure_is_reported_if_it_cannot_be_logged(start_worker, queue):
+    start_worker()
+    for _ in range(2):
+        assert jobs.close_stderr.using(queue=queue, timeout="20s").enqueue().wait(TIMEOUT).error.type == "KeyError"
+
+
 def test_process_crash_fails_only_the_job_that_caused_it(start_worker, queue, tmp_path):
     start_worker()
     bystander = jobs.block.using(queue=queue, max_attempts=1).enqueue(str(tmp_path))

@@ -275,7 +275,9 @@ class Runner:
             return pb.AttemptReport(job_id=context.id, fence=context.fence, preempted={})
         if not context.stop_reason and not isinstance(error, Snooze | Throttled | Suspended):
             attempt = f"attempt {context.attempt} of {context.max_attempts}"
-            log.warning("Job %s (%s) failed on %s", context.id, context.kind, attempt, exc_info=error)
+            # Logging raises an exception if a handler has closed standard error.
+            with contextlib.suppress(Exception):
+                log.warning("Job %s (%s) failed on %s", context.id, context.kind, attempt, exc_info=error)
         try:
             return failure_report(context, error)
         except Exception as problem:
