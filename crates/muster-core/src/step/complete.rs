@@ -12,6 +12,7 @@ use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::event::ReceivedEvent;
 use crate::jobs::job::{JobError, JobRow, JobState};
+use crate::jobs::live::Job;
 use crate::memory::Growth;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{JobId, LogIndex, Name, TenantId};
@@ -72,18 +73,20 @@ impl Core {
         bytes <= SMALL_STEP_BYTES || self.steps.bytes_of(job) + bytes as u64 <= BYTES_BEYOND_SHARE
     }
 
-    /// Returns whether no pinned job of its tenant has larger steps than this job. One job may exceed the share, because
-    /// partly finished jobs could otherwise fill it and all wait for each other. Other jobs may be cold on some replicas.
-    pub(super) fn has_largest_steps(&self, number: JobRef) -> bool {
-        let id = self.jobs[number].spec.id;
-        let is_pinned = |job| {
-            self.resident_number(job)
-                .is_some_and(|number| self.jobs[number].is_pinned)
+    /// Returns whether a running job may store a result beyond its tenant's share, because partly finished jobs could
+    /// otherwise fill it and all wait for each other. That job is the one with the largest steps. It may be waiting for a
+    /// long time or for another job, so the largest running job may also proceed, but not into the reserve.
+    pub(super) fn may_exceed_share(&self, number: JobRef, memory: u64) -> bool {
+        let (id, tenant) = (self.jobs[number].spec.id, self.tenant_of_job(number).id());
+        // Jobs that are not pinned may be cold on some replicas. Running jobs are pinned.
+        let is_largest_of = |counts: fn(&Job) -> bool| {
+            let mut jobs = self.steps.largest(tenant).filter_map(|job| self.resident_number(job));
+            jobs.find(|number| counts(&self.jobs[*number]))
+                .is_none_or(|largest| self.jobs[largest].spec.id == id)
         };
-        let mut largest = self.steps.largest(self.tenant_of_job(number).id());
-        largest
-            .find(|(_, job)| is_pinned(*job))
-            .is_none_or(|(_, job)| job == id)
+        self.may_grow(number, Growth::Progress)
+            && (is_largest_of(|job| job.is_pinned)
+                || (is_largest_of(|job| job.run.is_some()) && !self.needs_reserve(tenant, memory)))
     }
 
     /// Checks that a job may use `memory` more bytes for steps or signals that have `bytes` bytes of data.

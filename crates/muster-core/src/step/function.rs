@@ -7,7 +7,7 @@ use crate::apply::out_of_range;
 use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::level::Feature;
-use crate::memory::{Demand, Growth};
+use crate::memory::Demand;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::JobId;
 use crate::protocol::reply::{Refusal, Reply};
@@ -65,7 +65,7 @@ impl Core {
         }
         self.check_step_limits(report.job, 1, step.bytes())?;
         if let Err(refusal) = self.check_step_memory(number, step.result.len(), step.memory())
-            && !(self.has_largest_steps(number) && self.may_grow(number, Growth::Progress))
+            && !self.may_exceed_share(number, step.memory())
         {
             return Err(refusal);
         }

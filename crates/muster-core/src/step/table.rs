@@ -204,10 +204,10 @@ impl Steps {
         self.totals(job).bytes()
     }
 
-    /// Returns a tenant's jobs whose steps exceed [`BYTES_BEYOND_SHARE`], with those sizes, starting with the largest.
-    pub(super) fn largest(&self, tenant: TenantId) -> impl Iterator<Item = (u64, JobId)> {
+    /// Returns a tenant's jobs whose steps exceed [`BYTES_BEYOND_SHARE`], starting with the largest.
+    pub(super) fn largest(&self, tenant: TenantId) -> impl Iterator<Item = JobId> {
         let own = (tenant, 0, JobId(0))..=(tenant, u64::MAX, JobId(u128::MAX));
-        self.index.large.range(own).rev().map(|(_, bytes, job)| (*bytes, *job))
+        self.index.large.range(own).rev().map(|(.., job)| *job)
     }
 
     /// Returns whether the job's handler has opened a wait. Such a job counts as running for its unique key.

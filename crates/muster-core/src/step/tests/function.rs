@@ -170,6 +170,18 @@ fn job_with_the_largest_steps_can_finish_beyond_its_tenants_share() {
 }
 
 #[test]
+fn child_can_exceed_the_share_that_its_suspended_parent_fills() {
+    let mut bed = running(job(1));
+    for name in ["a", "b", "c", "d"] {
+        bed.keep(1, name, &"x".repeat(200_000));
+    }
+    bed.call(1, "child", job(2));
+    bed.memory_limit = 1_000_000;
+    assert_eq!(bed.keep(2, "a", &"x".repeat(70_000)), Reply::Done);
+    assert!(error_of(bed.keep(2, "in the reserve", &"x".repeat(70_000))).contains("memory_limit"));
+}
+
+#[test]
 fn name_of_another_type_is_rejected() {
     let mut bed = running(job(1));
     bed.keep(1, "charge", "17");
