@@ -146,7 +146,8 @@ describe("network faults", () => {
     const direct = new Muster({ address: cluster.address, timeout: "90s" });
     await (await direct.enqueue(idle, {})).wait(WAIT);
     for (const socket of sockets) socket.unpipe().pause();
-    assert.equal(await Promise.race([(await direct.enqueue(idle, {})).result(WAIT), done]), "done");
+    const handle = await direct.enqueue(idle, {});
+    assert.equal(await Promise.race([handle.result(WAIT), done]), "done");
   });
 
   test("a worker whose connection goes silent stops its handler and reconnects", async (t) => {
