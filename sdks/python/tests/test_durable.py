@@ -487,9 +487,12 @@ def test_only_exception_of_a_task_group_decides_the_outcome(app, error, outcome)
     async def fail():
         raise error
 
-    async def handler(job):
+    async def in_group():
         async with asyncio.TaskGroup() as group:
-            group.create_task(job.astep("fail", fail))
+            group.create_task(fail())
+
+    async def handler(job):
+        await job.astep("fail", in_group, record_errors=outcome == "snoozed")
 
     report = run_once(app, handler)
     assert report.failed.not_retryable if outcome == "permanent" else report.HasField(outcome)

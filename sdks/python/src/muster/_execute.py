@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import threading
 import traceback
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Any
 
 from . import _results, _tracing
@@ -27,6 +27,7 @@ from ._outcomes import (
     Suspended,
     Throttled,
     exception_error,
+    unwrap,
 )
 from ._proto import workers_pb2 as pb
 
@@ -131,17 +132,8 @@ def _stack_trace(exception: BaseException) -> str:
     return "".join(traceback.format_exception(type(exception), exception, trace))
 
 
-def _unwrap(exception: BaseException) -> BaseException:
-    """Returns the only member of an exception group, such as that of a `TaskGroup`, if it chooses an outcome."""
-    only = exception
-    members: Sequence[BaseException]
-    while type(only).__name__ == "ExceptionGroup" and len(members := getattr(only, "exceptions", [])) == 1:
-        only = members[0]
-    return only if isinstance(only, Permanent | Retry | Snooze | Throttled) else exception
-
-
 def failure_report(context: Context, exception: BaseException) -> pb.AttemptReport:
-    exception = _unwrap(exception)
+    exception = unwrap(exception)
     steps = context._step_state
     if steps and steps.suspension.report and isinstance(exception, Suspended):
         return steps.suspension.report

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from ._codec import Codec
 from ._info import JobState
 from ._proto import jobs_pb2
@@ -82,6 +84,15 @@ class ChildFailed(StepFailed):
 
 class StepMismatch(Exception):
     """The job has a step of another type with the same name. The job is retried, so that a rollback repairs it."""
+
+
+def unwrap(exception: BaseException) -> BaseException:
+    """Returns the only member of an exception group, such as that of a `TaskGroup`, if it chooses an outcome."""
+    only = exception
+    members: Sequence[BaseException]
+    while type(only).__name__ == "ExceptionGroup" and len(members := getattr(only, "exceptions", [])) == 1:
+        only = members[0]
+    return only if isinstance(only, Permanent | Retry | Snooze | Throttled) else exception
 
 
 def job_error(error_class: str, message: str) -> jobs_pb2.JobError:

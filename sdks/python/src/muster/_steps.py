@@ -26,6 +26,7 @@ from ._outcomes import (
     Throttled,
     exception_error,
     job_error,
+    unwrap,
 )
 from ._proto import jobs_pb2 as pb
 from ._proto import workers_pb2
@@ -151,7 +152,7 @@ class Steps:
         return None
 
     def is_recordable(self, error: Exception) -> bool:
-        return not self._context.stop_reason and not isinstance(error, Retry | Snooze | Throttled)
+        return not self._context.stop_reason and not isinstance(unwrap(error), Retry | Snooze | Throttled)
 
     def keep_result(self, name: str, result: object, type: Any) -> Op[None]:
         context = self._context
