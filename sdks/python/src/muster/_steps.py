@@ -340,5 +340,7 @@ class Steps:
             else StepFailed(record.name, error_type, message)
         )
         self._uncompensated[failure] = Failure(context, failure, failed)
-        self.suspension.note_failure()
+        # An earlier run that opened a wait after this failure has already given it time to reach the handler.
+        if not any(0 < record.position < other.opened_position for other in context._job.timeline):
+            self.suspension.note_failure()
         raise failure

@@ -203,7 +203,9 @@ class Suspension:
                 if settled_at is None:
                     yield Branch(waiter.block, waiter.ablock)
                 elif delay > 0:
-                    yield _wait_until_done(waiter.wakeup, delay)
+                    until_done = _wait_until_done(waiter.wakeup, delay)
+                    # A blocking wait on the event loop would hold up the failure and every other job.
+                    yield Branch(self._failures.clear, until_done.asynchronous) if waiter.is_task else until_done
                 else:
                     yield Branch(self._check_no_task_is_blocked, self._let_tasks_run)
                     if self._has_threads and self.report is None:

@@ -64,7 +64,10 @@ export class Steps {
     const state = jobState(first.childState) ?? "succeeded";
     const error = state === "succeeded" ? new StepFailed(name, cause) : new ChildFailed(name, cause, childId, state);
     this.failures.add(error, [first, ...others]);
-    this.branches.noteFailure(this.owner.timeLeft(), 1);
+    // An earlier run that opened a wait after this failure has already given it time to reach the handler.
+    const { position = Infinity } = first;
+    if (!job.timeline?.some(({ openedPosition = 0 }) => position < openedPosition))
+      this.branches.noteFailure(this.owner.timeLeft(), 1);
     throw error;
   }
 
