@@ -307,7 +307,7 @@ async fn update_of_a_row_in_flight_is_not_lost_silently() {
     assert_eq!(assert_ordered(&jobs), [1, 2, 3, 4]);
     let third = jobs.iter().find(|job| job.metadata["n"] == "3").unwrap();
     // The update is in time if the first call has timed out without reaching the cluster.
-    let has_update = client.get(third.id).await.unwrap().payload == "7";
+    let has_update = client.get(third.id.parse().unwrap()).await.unwrap().payload == "7";
     let conflicts = "muster_outbox WHERE seq = 3 AND error_reason = 'JOB_CONFLICT' AND sent_at IS NOT NULL";
     let expected = i64::from(!has_update);
     let found = (outbox.count(conflicts).await, outbox.count("muster_outbox").await);
