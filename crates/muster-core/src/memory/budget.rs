@@ -21,7 +21,7 @@ const SHARE: u64 = 4;
 /// checkpoint has written it. Jobs share such a payload in memory, but a checkpoint encodes it once per job and buffers
 /// it again in the store. Payloads that a command carries are paced by the log instead.
 const COPY_SURCHARGE: u64 = 2;
-/// The inverse of the fraction of the memory that a tenant beyond its share cannot fill with results, errors and logs.
+/// The reserve is the last `1 / RESERVE` of the memory. A tenant beyond its share cannot fill it with its reports.
 const RESERVE: u64 = 10;
 
 /// How much memory the commands of a log entry may use.

@@ -22,7 +22,7 @@ _START_SECONDS = 60
 
 
 class Confirmer:
-    """The calls run on an event loop. It starts in advance, because a crash can be due to a lack of files."""
+    """The calls run on an event loop, which starts in advance because file descriptors may run out later."""
 
     def __init__(self, connection: Connection, post: Post) -> None:
         self._connection = connection
