@@ -1,5 +1,6 @@
 """Real nodes on loopback ports."""
 
+import atexit
 import contextlib
 import http.client
 import json
@@ -16,10 +17,17 @@ from .waiting import TIMEOUT, eventually
 
 
 def free_ports(count: int) -> list[int]:
-    """Chooses ports below the ephemeral range, so that no outgoing connection takes one while its node is down."""
+    """Chooses ports below the ephemeral range, so that no outgoing connection takes one while its node is down.
+
+    The UDP port of the same number stays bound as a lock, so that no other test process chooses the port meanwhile.
+    """
     ports: list[int] = []
     for port in random.sample(range(10_000, 32_000), 1_000):
-        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+        lock = socket.socket(type=socket.SOCK_DGRAM)
+        atexit.register(lock.close)
+        with contextlib.suppress(OSError):
+            lock.bind(("127.0.0.1", port))
+            socket.create_server(("127.0.0.1", port)).close()
             ports.append(port)
         if len(ports) == count:
             break

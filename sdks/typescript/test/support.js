@@ -2,6 +2,7 @@
 
 import { execFile, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
+import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
@@ -35,10 +36,18 @@ export async function until(description, condition) {
   }
 }
 
-/** A port below the ephemeral range, so that no outgoing connection takes it while a node restarts. */
+/**
+ * A port below the ephemeral range, so that no outgoing connection takes it while a node restarts. The UDP port of the same
+ * number stays bound as a lock, so that no other call or test process chooses the port while nothing listens on it.
+ */
 export async function freePort() {
   for (;;) {
     const port = randomInt(12_000, 32_000);
+    const lock = createSocket("udp4").bind(port, "127.0.0.1").unref();
+    if (!(await once(lock, "listening").catch(() => false))) {
+      lock.close();
+      continue;
+    }
     const server = createServer().listen(port, "127.0.0.1");
     if (await once(server, "listening").catch(() => false)) {
       await new Promise((resolve) => server.close(resolve));
