@@ -109,7 +109,10 @@ impl Generation {
             families.extend(existing_cold_families(path, &cold_cache)?);
         }
         let db = Db::open_cf_descriptors(&options, path, families).map_err(Error::database("opening the state"))?;
-        Self::opened(db, cold_cache, path, flushed_time)
+        let state = Self::opened(db, cold_cache, path, flushed_time)?;
+        // Everything on disk has been flushed, and jobs that had expired by then may already have been deleted.
+        state.flushed_time.store(state.time()?, Ordering::Relaxed);
+        Ok(state)
     }
 
     fn opened(db: Db, cold_cache: Cache, path: &Path, flushed_time: Arc<AtomicU64>) -> Result<Self> {

@@ -71,7 +71,7 @@ fn job(number: u64, index: u64) -> Arc<JobRow> {
     Arc::new(samples::job(number, index))
 }
 
-fn packed(snapshot: &PinnedSnapshot) -> Vec<u8> {
+pub(super) fn packed(snapshot: &PinnedSnapshot) -> Vec<u8> {
     let mut bytes = Vec::new();
     snapshot.pack(&mut bytes).unwrap();
     bytes

@@ -8,7 +8,7 @@ use muster_core::{
 };
 
 use super::super::StateStore;
-use super::super::tests::{checkpoint, open, with_ended};
+use super::super::tests::{checkpoint, open, packed, with_ended};
 use super::postings::{By, TermCursor};
 use super::{HistoryPosition, id_index, legacy};
 use crate::codec::encode_job;
@@ -607,17 +607,48 @@ fn deletion(only: Vec<JobId>) -> Removed {
     }))
 }
 
+/// Stores a job that expires and is swept while its deletion is still pending, and returns its id.
+fn sweep_before_deletion(store: &StateStore) -> JobId {
+    let row = Arc::new(ended(1, 2_000));
+    store.write(with_ended(1, vec![row.clone()])).unwrap();
+    remove(store, 2, deletion(vec![row.spec.id]));
+    advance_to(store, 3, row.ended_at + HOUR);
+    assert_eq!(super::sweep(&store.state(), 0).unwrap(), 1);
+    row.spec.id
+}
+
 #[test]
 fn deleting_swept_job_reports_no_corruption() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
-    let row = Arc::new(ended(1, 2_000));
-    store.write(with_ended(1, vec![row.clone()])).unwrap();
-    remove(&store, 2, deletion(vec![row.spec.id]));
-    advance_to(&store, 3, row.ended_at + HOUR);
-    assert_eq!(super::sweep(&store.state(), 0).unwrap(), 1);
-    while store.purge(&store.state(), 3).unwrap() {}
-    assert!(store.known_job(row.spec.id).unwrap().is_some());
+    let id = sweep_before_deletion(&store);
+    assert!(store.purge(&store.state(), 3).unwrap());
+    assert!(store.known_job(id).unwrap().is_some());
+}
+
+#[test]
+fn deleting_swept_job_after_restart_reports_no_corruption() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let id = sweep_before_deletion(&store);
+    store.flush().unwrap();
+    drop(store);
+    let store = open(dir.path());
+    assert!(store.purge(&store.state(), 3).unwrap());
+    assert!(store.known_job(id).unwrap().is_some());
+}
+
+#[test]
+fn deleting_swept_job_of_snapshot_reports_no_corruption() {
+    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (source, target) = (open(from.path()), open(to.path()));
+    let id = sweep_before_deletion(&source);
+    let pinned = source.pin_snapshot().unwrap();
+    let path = target.receiving_path(1, pinned.id).unwrap();
+    std::fs::write(&path, packed(&pinned)).unwrap();
+    target.install_snapshot(&path).unwrap();
+    assert!(target.purge(&target.state(), 3).unwrap());
+    assert!(target.known_job(id).unwrap().is_some());
 }
 
 #[test]
