@@ -460,27 +460,30 @@ impl StateStore {
     /// Reclaims the disk space of expired and removed jobs. Call this periodically. Blocks on disk I/O.
     pub fn sweep(&self) -> Result<usize> {
         let durable = self.durable_applied().map_or(0, |applied| applied.index);
-        let state = self.state();
         let begun = Instant::now();
-        while begun.elapsed() < PURGE_TIME && self.purge(&state, durable)? {}
-        self.shared.alarm.write(history::sweep(&state, durable))
+        while begun.elapsed() < PURGE_TIME && self.purge(durable)? {}
+        self.shared.alarm.write(history::sweep(&self.state(), durable))
     }
 
     /// Deletes from disk the next batch of finished jobs that the oldest pending purge covers. Returns `false` if no
     /// purge is pending.
-    fn purge(&self, state: &Generation, durable: LogIndex) -> Result<bool> {
-        let Some(removal) = history::next_purge(&self.shared.overlay.lock().removals, durable) else {
+    fn purge(&self, durable: LogIndex) -> Result<bool> {
+        let pending = || history::next_purge(&self.shared.overlay.lock().removals, durable);
+        if pending().is_none() {
+            return Ok(false);
+        }
+        // Block checkpoints, so that a job that finishes again with the same id is not mistaken for the job being
+        // removed. This also blocks snapshot installations, which replace the database and its pending purges.
+        let _writing = self.shared.writing.lock();
+        let Some(removal) = pending() else {
             return Ok(false);
         };
-        // Block checkpoints, so that a job that finishes again with the same id is not mistaken for the job being
-        // removed.
-        let _writing = self.shared.writing.lock();
         let mut purging = self.shared.purging.lock();
         let from = purging
             .take()
             .filter(|(begun, _)| Arc::ptr_eq(begun, &removal))
             .map(|(_, from)| from);
-        let next = history::purge(state, &removal, from, self.time());
+        let next = history::purge(&self.state(), &removal, from, self.time());
         let next = self.shared.alarm.write(next)?;
         *purging = next.map(|next| (Arc::clone(&removal), next));
         if next.is_none() {

@@ -210,7 +210,7 @@ fn purge_hides_matches_immediately_and_survives_restart() {
     let store = open(dir.path());
     assert_eq!(listed(&store), there);
     store.sweep().unwrap();
-    assert!(!store.purge(&store.state(), u64::MAX).unwrap(), "it is through");
+    assert!(!store.purge(u64::MAX).unwrap(), "it is through");
     assert_eq!(listed(&store), there);
     assert_eq!(store.verify().unwrap().ended_jobs, 4);
     let known = store.known_job(rows[0].spec.id).unwrap().unwrap();
@@ -244,7 +244,7 @@ fn all_purges_of_one_log_entry_are_applied() {
             drop(store);
             store = open(dir.path());
         }
-        while store.purge(&store.state(), 4).unwrap() {}
+        while store.purge(4).unwrap() {}
         assert_eq!(listed(&store), [3], "restarts: {restarts}");
         assert_eq!(store.verify().unwrap().ended_jobs, 1);
     }
@@ -285,7 +285,7 @@ fn deletion_by_id_is_immediate_and_permanent() {
     assert_eq!(there(), left);
     store.flush().unwrap();
     store.sweep().unwrap();
-    assert!(!store.purge(&store.state(), u64::MAX).unwrap(), "it is through");
+    assert!(!store.purge(u64::MAX).unwrap(), "it is through");
     assert_eq!(there(), left);
     assert_eq!(store.verify().unwrap().ended_jobs, 3);
     let known = store.known_job(rows[1].spec.id).unwrap().unwrap();
@@ -622,7 +622,7 @@ fn deleting_swept_job_reports_no_corruption() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let id = sweep_before_deletion(&store);
-    assert!(store.purge(&store.state(), 3).unwrap());
+    assert!(store.purge(3).unwrap());
     assert!(store.known_job(id).unwrap().is_some());
 }
 
@@ -634,7 +634,7 @@ fn deleting_swept_job_after_restart_reports_no_corruption() {
     store.flush().unwrap();
     drop(store);
     let store = open(dir.path());
-    assert!(store.purge(&store.state(), 3).unwrap());
+    assert!(store.purge(3).unwrap());
     assert!(store.known_job(id).unwrap().is_some());
 }
 
@@ -647,7 +647,7 @@ fn deleting_swept_job_of_snapshot_reports_no_corruption() {
     let path = target.receiving_path(1, pinned.id).unwrap();
     std::fs::write(&path, packed(&pinned)).unwrap();
     target.install_snapshot(&path).unwrap();
-    assert!(target.purge(&target.state(), 3).unwrap());
+    assert!(target.purge(3).unwrap());
     assert!(target.known_job(id).unwrap().is_some());
 }
 
@@ -663,7 +663,7 @@ fn read_during_purge_reports_no_corruption() {
         store.write(with_ended(index - 1, rows)).unwrap();
         remove(&store, index, deletion(ids.clone()));
         std::thread::scope(|scope| {
-            let purge = scope.spawn(|| store.purge(&store.state(), index).unwrap());
+            let purge = scope.spawn(|| store.purge(index).unwrap());
             for id in ids.iter().cycle().take_while(|_| !purge.is_finished()) {
                 assert_eq!(store.history_job(*id).unwrap(), None);
             }
@@ -684,7 +684,7 @@ fn reused_id_refers_to_latest_job() {
     advance_to(&store, index + 1, now);
     store.verify().unwrap();
     remove(&store, index + 2, deletion(vec![id]));
-    while store.purge(&store.state(), index + 2).unwrap() {}
+    while store.purge(index + 2).unwrap() {}
     assert_eq!(store.history_job(id).unwrap(), None);
 }
 
@@ -704,7 +704,7 @@ fn purged_id_expires_unless_it_redrove_retained_job() {
         store.write(with_ended(1, vec![Arc::new(dead)])).unwrap();
         store.write(with_ended(2, vec![Arc::new(redriven)])).unwrap();
         remove(&store, 3, deletion(if all { vec![] } else { vec![id] }));
-        while store.purge(&store.state(), 3).unwrap() {}
+        while store.purge(3).unwrap() {}
         assert_eq!(store.known_job(id).unwrap().unwrap().known_until, until, "all: {all}");
     }
 }
