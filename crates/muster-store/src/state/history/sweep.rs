@@ -16,7 +16,8 @@ use crate::{Error, Result};
 pub(in crate::state) fn sweep(state: &Generation, durable: LogIndex) -> Result<usize> {
     let time = state.flushed_time();
     let (over, others): (Vec<Bucket>, Vec<Bucket>) = state.buckets().iter().partition(|bucket| bucket.is_expired(time));
-    for bucket in others {
+    // Jobs can move into a late bucket's removed range after the removal, so only compaction may delete its files.
+    for bucket in others.into_iter().filter(|bucket| !bucket.is_late()) {
         let index = cut(state, bucket)?;
         if index != 0 && index <= durable && state.begin_freeing(bucket, index) {
             let (from, to) = cut_range(bucket, index);

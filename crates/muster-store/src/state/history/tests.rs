@@ -384,6 +384,36 @@ fn size_limit_removes_earliest_expiring_jobs() {
     store.verify().unwrap();
 }
 
+#[test]
+fn job_that_moves_into_removed_bucket_survives_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let steps = [1, 2].map(|number| Arc::new(ended(number, HELD + HOUR)));
+    store.write(with_ended(2, steps.to_vec())).unwrap();
+    let finish = |index, step: &JobRow| {
+        let retained = Retained {
+            jobs: vec![step.spec.id],
+            at: BEGIN + HOUR,
+            until: BEGIN + 2 * HOUR,
+        };
+        remove(&store, index, Removed::Retained(Box::new(retained)));
+    };
+    finish(3, &steps[0]);
+    let until = BEGIN + 3 * HOUR;
+    remove(&store, 4, Removed::Next { until });
+    finish(5, &steps[1]);
+    store.flush().unwrap();
+    let state = store.state();
+    // Only files below level 0 are deleted by key range.
+    let all = None::<&[u8]>;
+    state.db.compact_range_cf(state.history().unwrap(), all, all);
+    drop((state, store));
+    let store = open(dir.path());
+    store.sweep().unwrap();
+    let stored = steps.map(|step| store.history_job(step.spec.id).unwrap().is_some());
+    assert_eq!(stored, [false, true]);
+}
+
 /// Returns the number of dead jobs in each failure group of the test tenant.
 fn groups(store: &StateStore) -> Vec<(GroupId, u64)> {
     let (groups, complete) = store.dead_groups(TENANT).unwrap();
