@@ -27,15 +27,19 @@ pub(in crate::state) fn decode_id(key: &[u8], value: &[u8]) -> Result<(JobId, [u
 }
 
 pub(super) fn job(state: &Generation, id: JobId) -> Result<Option<JobRow>> {
-    let read = Error::database("reading history");
-    let key = id.0.to_be_bytes();
-    let Some(position) = state.db.get_cf(state.ids()?, key).map_err(read)? else {
+    let (key, ids) = (id.0.to_be_bytes(), state.ids()?);
+    let entry = || state.db.get_cf(ids, key).map_err(Error::database("reading history"));
+    let Some(position) = entry()? else {
         return Ok(None);
     };
     let (_, position) = decode_id(&key, &position)?;
     let bytes = state.db.get_cf(state.history()?, position);
     let Some(bytes) = bytes.map_err(Error::database("reading history"))? else {
-        return Err(Error::damaged(BY_ID, "it refers to a job that does not exist"));
+        return match entry()? {
+            // A purge deleted the entry and the row between the two reads.
+            None => Ok(None),
+            Some(_) => Err(Error::damaged(BY_ID, "it refers to a job that does not exist")),
+        };
     };
     let row = decode_job(&bytes)?;
     if row.spec.id != id {

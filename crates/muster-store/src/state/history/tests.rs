@@ -143,20 +143,23 @@ fn redrive_id_is_known_while_dead_job_is_retained() {
     assert_eq!(known_until(&again), again.ended_at + KEPT_IDS, "that one is gone");
 }
 
+/// Stores finished jobs in the layout of release 0.1.
+fn store_legacy(store: &StateStore, rows: &[JobRow]) {
+    let state = store.state();
+    for row in rows {
+        let key = legacy::key(row.tenant, HistoryPosition::of(row));
+        let (history, ids) = (state.history().unwrap(), state.ids().unwrap());
+        state.db.put_cf(ids, row.spec.id.0.to_be_bytes(), &key).unwrap();
+        state.db.put_cf(history, key, encode_job(row).unwrap()).unwrap();
+    }
+}
+
 #[test]
 fn legacy_jobs_are_listed_after_newer_jobs() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let old: Vec<JobRow> = (1..=4).map(|number| ended(number, 0)).collect();
-    {
-        let state = store.state();
-        for row in &old {
-            let key = legacy::key(row.tenant, HistoryPosition::of(row));
-            let (history, ids) = (state.history().unwrap(), state.ids().unwrap());
-            state.db.put_cf(ids, row.spec.id.0.to_be_bytes(), &key).unwrap();
-            state.db.put_cf(history, key, encode_job(row).unwrap()).unwrap();
-        }
-    }
+    store_legacy(&store, &old);
     store
         .write(with_ended(6, vec![Arc::new(ended(5, 0)), Arc::new(ended(6, HOUR))]))
         .unwrap();
@@ -686,11 +689,16 @@ fn read_during_purge_reports_no_corruption() {
     const JOBS: u64 = 100;
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
-    for round in 0..200 {
+    for round in 0..400 {
         let (first, index) = (round * (JOBS + 1) + 1, (round + 1) * (JOBS + 1));
-        let rows: Vec<_> = (first..index).map(|number| Arc::new(ended(number, 0))).collect();
+        let rows: Vec<_> = (first..index).map(|number| ended(number, 0)).collect();
         let ids: Vec<_> = rows.iter().map(|row| row.spec.id).collect();
-        store.write(with_ended(index - 1, rows)).unwrap();
+        if round % 2 == 0 {
+            store_legacy(&store, &rows);
+        } else {
+            let rows = rows.into_iter().map(Arc::new).collect();
+            store.write(with_ended(index - 1, rows)).unwrap();
+        }
         remove(&store, index, deletion(ids.clone()));
         std::thread::scope(|scope| {
             let purge = scope.spawn(|| store.purge(index).unwrap());
