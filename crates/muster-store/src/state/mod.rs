@@ -483,7 +483,7 @@ impl StateStore {
             .take()
             .filter(|(begun, _)| Arc::ptr_eq(begun, &removal))
             .map(|(_, from)| from);
-        let next = history::purge(&self.state(), &removal, from, self.time());
+        let next = history::purge(&self.state(), &removal, from);
         let next = self.shared.alarm.write(next)?;
         *purging = next.map(|next| (Arc::clone(&removal), next));
         if next.is_none() {

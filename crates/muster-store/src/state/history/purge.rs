@@ -17,13 +17,13 @@ use crate::{Error, Result};
 const STEP: usize = 1_000;
 
 /// Purges the next jobs, starting at `from`. Returns the cursor for the next step, or `None` if the purge is complete,
-/// in which case its record is deleted. Ids that are available for reuse at `time` are forgotten.
+/// in which case its record is deleted. Ids that were available for reuse at the last checkpoint are forgotten.
 pub(in crate::state) fn step(
     state: &Generation,
     removal: &Removal,
     from: Option<HistoryCursor>,
-    time: Timestamp,
 ) -> Result<Option<HistoryCursor>> {
+    let time = state.time()?;
     let mut batch = WriteBatch::default();
     let mut counts = Counts::default();
     let mut next = None;

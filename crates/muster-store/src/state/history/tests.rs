@@ -746,3 +746,16 @@ fn purged_id_expires_unless_it_redrove_retained_job() {
         assert_eq!(store.known_job(id).unwrap().unwrap().known_until, until, "all: {all}");
     }
 }
+
+#[test]
+fn purge_between_checkpoints_leaves_consistent_state() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let row = Arc::new(ended(1, 400 * HOUR));
+    store.write(with_ended(1, vec![row.clone()])).unwrap();
+    remove(&store, 2, deletion(vec![row.spec.id]));
+    advance_to(&store, 3, row.ended_at + KEPT_IDS - 1);
+    store.note_time(row.ended_at + KEPT_IDS);
+    assert!(store.purge(3).unwrap());
+    store.verify().unwrap();
+}
