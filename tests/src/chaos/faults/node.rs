@@ -15,6 +15,8 @@ use crate::damage;
 
 /// How long a node may take to notice that its disk has free space again.
 const DISK_RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum time for a refill, which late in a long run copies hundreds of megabytes over faulty links.
+const REFILL_TIMEOUT: Duration = Duration::from_mins(5);
 /// How long to wait for a node to perform the disk sync that was set to fail, while other faults are active.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(15);
 /// The probability, in percent, that a process, disk or clock fault targets the leader.
@@ -215,7 +217,7 @@ fn skipped_for_lost_data() -> Effect {
 }
 
 /// Makes a node's next sync fail. The fault took effect if the node exited, which it must do because later writes
-/// cannot be trusted. The node must recover within [`RECOVERY_TIMEOUT`].
+/// cannot be trusted. The node must recover within [`REFILL_TIMEOUT`].
 async fn sync_fail(injector: &Injector, rng: &mut StdRng) -> Effect {
     let Ok(_held) = injector.data.try_lock() else {
         return skipped_for_lost_data();
@@ -244,7 +246,7 @@ async fn sync_fail(injector: &Injector, rng: &mut StdRng) -> Effect {
 }
 
 /// Kills a node, corrupts its log or state, and restarts it. The fault took effect if the node detected the corruption.
-/// The node must repair itself from its peers within [`RECOVERY_TIMEOUT`], and no other node fault starts until then.
+/// The node must repair itself from its peers within [`REFILL_TIMEOUT`], and no other node fault starts until then.
 async fn damage(injector: &Injector, rng: &mut StdRng) -> Effect {
     let Ok(_held) = injector.data.try_lock() else {
         return skipped_for_lost_data();
@@ -281,11 +283,11 @@ async fn damage(injector: &Injector, rng: &mut StdRng) -> Effect {
 }
 
 /// Waits until a node has all its data, which it may have to fetch from its peers. Reports a problem if that takes
-/// longer than [`RECOVERY_TIMEOUT`].
+/// longer than [`REFILL_TIMEOUT`].
 async fn wait_until_refilled(injector: &Injector, id: u64, after: &str) -> bool {
     let since = Instant::now();
     let mut refilled = false;
-    while !refilled && since.elapsed() < RECOVERY_TIMEOUT && injector.stays(id) {
+    while !refilled && since.elapsed() < REFILL_TIMEOUT && injector.stays(id) {
         // A node exits if it detects corruption after startup, so restart it as a supervisor would.
         injector.expect_down(id);
         injector.supervise(id);
@@ -298,7 +300,7 @@ async fn wait_until_refilled(injector: &Injector, id: u64, after: &str) -> bool 
     }
     injector.start(id);
     if !refilled && injector.stays(id) {
-        let complaint = format!("node {id} is not whole {RECOVERY_TIMEOUT:?} after {after}");
+        let complaint = format!("node {id} is still refilling {REFILL_TIMEOUT:?} after {after}");
         injector.world.complaints.add(complaint);
     }
     refilled
