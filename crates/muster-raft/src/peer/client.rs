@@ -11,7 +11,7 @@ use futures::{Stream, StreamExt, TryStreamExt, stream};
 use muster_core::NodeId;
 use muster_failpoint::{Injected, failpoint};
 use muster_proto::peer as wire;
-use muster_store::Store;
+use muster_store::{PinnedSnapshot, Store};
 use openraft::OptionalSend;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{
@@ -134,10 +134,10 @@ impl Peer {
 
     /// Verifies the local data after a peer has rejected this node's snapshot as corrupt, which can also happen in
     /// transit. Local corruption stops this node, so that it is repaired from its peers on its next start.
-    async fn verify_local_data(&self, status: &Status) {
+    async fn verify_local_data(&self, pinned: Arc<PinnedSnapshot>, status: &Status) {
         tracing::warn!(to = self.target, %status, "a peer rejected this node's snapshot; verifying the local data");
         let store = self.store.clone();
-        let verified = blocking(move || store.state().verify()).await;
+        let verified = blocking(move || store.state().verify_snapshot(&pinned)).await;
         match verified {
             Ok(Ok(counts)) => tracing::info!(?counts, "this node's data is intact"),
             Ok(Err(error)) => tracing::error!(%error, "the data of this node is corrupt"),
@@ -410,7 +410,7 @@ impl NetSnapshot<TypeConfig> for Peer {
                 from = head.offset,
                 "sending a snapshot"
             );
-            let reply = client.snapshot(Request::new(parts(pinned, head))).await;
+            let reply = client.snapshot(Request::new(parts(Arc::clone(&pinned), head))).await;
             failpoint!("peer.snapshot.after_answer", status);
             reply
         };
@@ -420,7 +420,7 @@ impl NetSnapshot<TypeConfig> for Peer {
                 if let Err(status) = &reply
                     && status.code() == Code::DataLoss
                 {
-                    self.verify_local_data(status).await;
+                    self.verify_local_data(pinned, status).await;
                 }
                 let reply = reply.map_err(|status| lost(&status))?.into_inner();
                 let vote = convert::vote_in(reply.vote).map_err(|err| lost(&Status::internal(err.to_string())))?;

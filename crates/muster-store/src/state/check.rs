@@ -39,6 +39,16 @@ pub(crate) type Report<'a> = &'a mut dyn FnMut(Error) -> ControlFlow<()>;
 /// A callback that checks one key and its value.
 type RecordVisitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<()>;
 
+/// Runs a verification that stops at its first fault, and returns that fault as an error.
+pub(super) fn until_fault<T>(verify: impl FnOnce(Report<'_>) -> Result<T>) -> Result<T> {
+    let mut fault = None;
+    let result = verify(&mut |error| {
+        fault.get_or_insert(error);
+        ControlFlow::Break(())
+    });
+    fault.map_or(result, Err)
+}
+
 /// Checks that every record in the state database decodes and is stored under its own key, and counts the records.
 /// Calls `read` with the running total after every 1,000 records.
 pub(super) fn records(state: &Arc<Generation>, report: Report<'_>, read: &mut dyn FnMut(u64)) -> Result<StateCounts> {

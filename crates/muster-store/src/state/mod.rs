@@ -26,7 +26,6 @@ mod types;
 mod tests;
 
 use std::fmt;
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -493,16 +492,13 @@ impl StateStore {
     }
 
     /// Verifies the whole current state: each record must decode, be stored under its own key and be found through the
-    /// indexes. As with any read, corruption stops the node.
+    /// indexes. As with any read, corruption stops the node. The state must not change meanwhile, so a running node uses
+    /// [`StateStore::verify_snapshot`].
     pub fn verify(&self) -> Result<StateCounts> {
-        let mut fault = None;
-        let mut first = |error| {
-            fault = Some(error);
-            ControlFlow::Break(())
-        };
         let state = self.state();
-        let counts = check::records(&state, &mut first, &mut |_| {})
-            .and_then(|counts| check::indexes(&state, &mut first).map(|()| counts));
-        self.shared.read(fault.map_or(counts, Err))
+        self.shared.read(check::until_fault(|report| {
+            let counts = check::records(&state, report, &mut |_| {})?;
+            check::indexes(&state, report).map(|()| counts)
+        }))
     }
 }

@@ -36,7 +36,7 @@ pub struct PinnedSnapshot {
     /// The size in bytes of the snapshot when it is written as one stream for transfer.
     pub bytes: u64,
     meta: Meta,
-    dir: PathBuf,
+    pub(super) dir: PathBuf,
 }
 
 impl PinnedSnapshot {

@@ -426,6 +426,19 @@ fn corrupt_snapshot_leaves_state_unchanged() {
 }
 
 #[test]
+fn verification_of_snapshot_ignores_later_changes_and_modifies_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    store.write(with_ended(1, vec![job(1, 1)])).unwrap();
+    let pinned = store.pin_snapshot().unwrap();
+    let bytes = packed(&pinned);
+    store.write(with_ended(2, vec![job(2, 2)])).unwrap();
+    assert_eq!(store.verify_snapshot(&pinned).unwrap().ended_jobs, 1);
+    assert_eq!(packed(&pinned), bytes);
+    assert_eq!(std::fs::read_dir(dir.path().join(SNAPSHOTS)).unwrap().count(), 1);
+}
+
+#[test]
 fn crash_before_pointer_update_keeps_old_state() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());

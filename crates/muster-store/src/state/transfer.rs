@@ -1,6 +1,5 @@
 //! Creates snapshots of the state for other nodes, and verifies and installs the snapshots that this node receives.
 
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -10,7 +9,9 @@ use muster_failpoint::failpoint;
 
 use super::generation::Generation;
 use super::overlay::Overlay;
-use super::{PinnedSnapshot, Prepared, Restored, SnapshotInfo, StateStore, check, generation, load, pack, snapshot};
+use super::{
+    PinnedSnapshot, Prepared, Restored, SnapshotInfo, StateCounts, StateStore, check, generation, load, pack, snapshot,
+};
 use crate::{Error, Result};
 
 impl StateStore {
@@ -48,6 +49,17 @@ impl StateStore {
         let pinned = self.pin_snapshot()?;
         self.shared.snapshots.lock().keep(&pinned);
         Ok(Some(pinned))
+    }
+
+    /// Checks every record of a snapshot that this node created. The snapshot shares its files with the state, so
+    /// corruption stops the node. Blocks on disk I/O.
+    pub fn verify_snapshot(&self, pinned: &PinnedSnapshot) -> Result<StateCounts> {
+        // RocksDB's info log must not become a file of the snapshot.
+        let scratch = self.shared.snapshots.lock().next_pin();
+        let counts = Generation::open_read_only(&pinned.dir, &scratch)
+            .and_then(|state| check::until_fault(|report| check::records(&Arc::new(state), report, &mut |_| {})));
+        snapshot::remove(&scratch);
+        self.shared.read(counts)
     }
 
     /// Releases the retained snapshot and deletes partly received snapshots once they have been unused for ten minutes.
@@ -115,13 +127,8 @@ impl StateStore {
                 })
             })?;
             super::cold::verify(&state, &mut || {})?;
-            let mut fault = None;
-            let mut first = |error| {
-                fault = Some(error);
-                ControlFlow::Break(())
-            };
-            check::ended(&state, &mut first)?;
-            fault.map_or(Ok((state, meta, level)), Err)
+            check::until_fault(|report| check::ended(&state, report))?;
+            Ok((state, meta, level))
         });
         match opened {
             Ok((state, meta, level)) => {

@@ -278,6 +278,8 @@ fn snapshot_of_corrupt_data_is_rejected() {
                     ),
                     Err(error) => {
                         assert!(error.is_damage(), "{error}");
+                        let verified = store.state().verify_snapshot(&pinned);
+                        assert!(verified.is_err_and(|error| error.is_damage()), "{damage:?}");
                         found += 1;
                     }
                 }
