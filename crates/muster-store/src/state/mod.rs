@@ -291,6 +291,12 @@ impl StateStore {
         let start = Instant::now();
         let mut writing = self.shared.writing.lock();
         writing.usable()?;
+        let written = self.write_locked(&mut writing, checkpoint, start);
+        // A later checkpoint would lack the changes of this one, whatever the cause of the failure.
+        writing.note(&self.shared.alarm, written)
+    }
+
+    fn write_locked(&self, writing: &mut Writing, checkpoint: Checkpoint, start: Instant) -> Result<CheckpointSize> {
         let state = self.state();
         let meta = Meta {
             applied: checkpoint.applied,
@@ -310,10 +316,7 @@ impl StateStore {
         for row in &checkpoint.changes.put {
             put_row(&state, &mut batch, row)?;
         }
-        writing.note(
-            &self.shared.alarm,
-            cold::put(&state, &mut batch, &checkpoint.changes.cold),
-        )?;
+        cold::put(&state, &mut batch, &checkpoint.changes.cold)?;
         self.write_history(&state, &mut batch, &checkpoint.ended, &checkpoint.removed)?;
         audit::put(&state, &mut batch, &checkpoint.audited, checkpoint.changes.put.iter())?;
         self.shared
@@ -321,11 +324,8 @@ impl StateStore {
         batch.put(generation::META_KEY, encode_meta(&meta)?);
         let bytes = batch.size_in_bytes();
         failpoint!("checkpoint.write.before", Error::injected);
-        let written = state
-            .db
-            .write_without_wal(batch)
-            .map_err(Error::database("writing a checkpoint"));
-        writing.note(&self.shared.alarm, written)?;
+        let written = state.db.write_without_wal(batch);
+        written.map_err(Error::database("writing a checkpoint"))?;
         failpoint!("checkpoint.write.after", Error::injected);
         writing.meta = meta;
         writing.batch_bytes = bytes;
@@ -347,7 +347,7 @@ impl StateStore {
         let room = |space: &SpaceGuard| space.refresh().map_or(true, |space| space.room != SpaceLevel::Out);
         let flushed = due && room(&self.shared.space);
         if flushed {
-            self.flush_locked(&mut writing, &state)?;
+            self.flush_locked(writing, &state)?;
         }
         Ok(CheckpointSize {
             put: checkpoint.ahead.len() + checkpoint.changes.put.len(),

@@ -332,12 +332,15 @@ fn store_held_step(store: &StateStore) -> Arc<JobRow> {
 /// Writes the checkpoint in which the step's workflow finishes, which changes the step's expiry time and moves it to
 /// another bucket.
 fn finish_workflow(store: &StateStore, step: &JobRow) {
-    let retained = Retained {
+    remove(store, 2, end_of_workflow(step));
+}
+
+fn end_of_workflow(step: &JobRow) -> Removed {
+    Removed::Retained(Box::new(Retained {
         jobs: vec![step.spec.id],
         at: BEGIN + HOUR,
         until: BEGIN + 2 * HOUR,
-    };
-    remove(store, 2, Removed::Retained(Box::new(retained)));
+    }))
 }
 
 #[test]
@@ -393,18 +396,10 @@ fn job_that_moves_into_removed_bucket_survives_restart() {
     let store = open(dir.path());
     let steps = [1, 2].map(|number| Arc::new(ended(number, HELD + HOUR)));
     store.write(with_ended(2, steps.to_vec())).unwrap();
-    let finish = |index, step: &JobRow| {
-        let retained = Retained {
-            jobs: vec![step.spec.id],
-            at: BEGIN + HOUR,
-            until: BEGIN + 2 * HOUR,
-        };
-        remove(&store, index, Removed::Retained(Box::new(retained)));
-    };
-    finish(3, &steps[0]);
+    remove(&store, 3, end_of_workflow(&steps[0]));
     let until = BEGIN + 3 * HOUR;
     remove(&store, 4, Removed::Next { until });
-    finish(5, &steps[1]);
+    remove(&store, 5, end_of_workflow(&steps[1]));
     store.flush().unwrap();
     let state = store.state();
     // Only files below level 0 are deleted by key range.
@@ -758,4 +753,21 @@ fn purge_between_checkpoints_leaves_consistent_state() {
     store.note_time(row.ended_at + KEPT_IDS);
     assert!(store.purge(3).unwrap());
     store.verify().unwrap();
+}
+
+#[test]
+fn failed_read_during_checkpoint_prevents_later_checkpoints() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let (state, step) = (store.state(), store_held_step(&store));
+    let known = store.known_job(step.spec.id).unwrap().unwrap();
+    let key = super::position::row_key(known.bucket(), known.position());
+    state.db.put_cf(state.history().unwrap(), key, b"unreadable").unwrap();
+    let mut failing = checkpoint(2);
+    failing.removed.push(Arc::new(Removal {
+        index: 2,
+        jobs: end_of_workflow(&step),
+    }));
+    assert!(store.write(failing).is_err());
+    assert!(matches!(store.write(checkpoint(3)), Err(crate::Error::Failed { .. })));
 }
