@@ -2,8 +2,8 @@
 
 use std::fmt;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use muster_core::{ColdChanges, ColdEntries, ColdError, ColdFamily, ColdStore, Direction};
@@ -31,6 +31,8 @@ pub(super) struct ColdReader {
     snapshot: Option<OwnedSnapshot>,
     /// Stops the node after a failed read. It is `None` while data is only being verified.
     alarm: Option<Arc<Alarm>>,
+    /// The first failure. The core sees only its text, which does not say whether it is corruption.
+    failure: Arc<OnceLock<Error>>,
     read_nanos: Arc<AtomicU64>,
 }
 
@@ -54,6 +56,7 @@ impl ColdReader {
             state: Arc::clone(state),
             snapshot: None,
             alarm: None,
+            failure: Arc::default(),
             read_nanos: Arc::default(),
         }
     }
@@ -78,6 +81,7 @@ impl ColdReader {
         if let Some(alarm) = &self.alarm {
             alarm.raise(error, error.is_damage());
         }
+        self.failure.get_or_init(|| error.clone());
         ColdError(error.to_string())
     }
 
@@ -128,6 +132,7 @@ impl ColdStore for ColdReader {
             state: Arc::clone(&self.state),
             snapshot: Some(OwnedSnapshot::new(Arc::clone(&self.state), |state| state.db.snapshot())),
             alarm: self.alarm.clone(),
+            failure: Arc::clone(&self.failure),
             read_nanos: Arc::clone(&self.read_nanos),
         })
     }
@@ -158,5 +163,7 @@ pub(super) fn put(state: &Generation, batch: &mut WriteBatch, changes: &ColdChan
 /// Compares the cold jobs with their indexes and summaries, and returns their number.
 pub(super) fn verify(state: &Arc<Generation>, progress: &mut dyn FnMut()) -> Result<u64> {
     let reader = Arc::new(ColdReader::for_verification(state));
-    muster_core::verify_cold_jobs(reader, progress).map_err(|error| Error::damaged(WHAT, error.0))
+    let failure = Arc::clone(&reader.failure);
+    muster_core::verify_cold_jobs(reader, progress)
+        .map_err(|error| failure.get().cloned().unwrap_or_else(|| Error::damaged(WHAT, error.0)))
 }

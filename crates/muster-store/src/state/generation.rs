@@ -378,8 +378,7 @@ fn missing(family: &str) -> Error {
 }
 
 fn existing_cold_families(path: &Path, cache: &Cache) -> Result<Vec<ColumnFamilyDescriptor>> {
-    // If the families cannot be listed, opening the database reports the cause.
-    let names = Db::list_cf(&Options::default(), path).unwrap_or_default();
+    let names = Db::list_cf(&Options::default(), path).map_err(Error::database("opening the state"))?;
     let existing = COLD.into_iter().filter(|(_, name)| names.iter().any(|own| own == name));
     existing
         .map(|(family, name)| {
