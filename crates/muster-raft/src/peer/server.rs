@@ -128,9 +128,9 @@ impl PeerServer {
 
     /// Acquires the lock for receiving a snapshot, or fails if another transfer holds it. That may be a broken stream
     /// whose failure has not been detected yet.
-    fn lock_receiving(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, Status> {
-        self.receiving
-            .try_lock()
+    fn lock_receiving(&self) -> Result<tokio::sync::OwnedMutexGuard<()>, Status> {
+        Arc::clone(&self.receiving)
+            .try_lock_owned()
             .map_err(|_| Status::unavailable("another snapshot is being received"))
     }
 
@@ -422,7 +422,7 @@ impl Peer for PeerServer {
             .ok_or_else(|| Status::invalid_argument("the snapshot has no header"))?;
         let (running, from) = self.admit(head.header)?;
         let failed = |err: muster_store::Error| Status::internal(err.to_string());
-        let _receiving = self.lock_receiving()?;
+        let receiving = self.lock_receiving()?;
         let path = self.store.state().receiving_path(from, head.id).map_err(failed)?;
         // Unpacking makes a second copy. An interrupted attempt may already have stored a part of the first, or both.
         let unpacked = if self.store.state().is_prepared(&path) {
@@ -453,11 +453,13 @@ impl Peer for PeerServer {
         let snapshot = SnapshotData::Received(path);
         let vote = convert::vote_in(head.vote).map_err(invalid)?;
         let snapshot = openraft::Snapshot { meta, snapshot };
-        let response = running
-            .raft
-            .install_full_snapshot(vote, snapshot)
-            .await
-            .map_err(stopped)?;
+        let raft = running.raft.clone();
+        // Raft continues the installation if the sender disconnects, and no other transfer may delete its files.
+        let installing = tokio::spawn(async move {
+            let _receiving = receiving;
+            raft.install_full_snapshot(vote, snapshot).await
+        });
+        let response = installing.await.map_err(stopped)?.map_err(stopped)?;
         failpoint!("peer.snapshot.before_answer", stopped);
         Ok(Response::new(wire::SnapshotReply {
             vote: Some(convert::vote_out(response.vote)),
