@@ -39,8 +39,12 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
         Event::JobChanged { job, state, .. } => {
             let id = Id::from(*job);
             effects.push(Effect::Entered { job: id, state: *state });
-            // A job that became available may already have been leased again in the same entry.
-            let waits = |row: &Arc<JobRow>| row.state == *state || *state == JobState::Available;
+            // A job that became available may already have been leased in the same entry. If it was then delayed again,
+            // its row has the later time.
+            let waits = |row: &Arc<JobRow>| match row.state {
+                JobState::Retrying | JobState::Scheduled => row.state == *state,
+                _ => *state == JobState::Available,
+            };
             if matches!(state, JobState::Retrying | JobState::Scheduled | JobState::Available)
                 && let Some(row) = core.resident_job(*job).filter(waits)
             {
@@ -179,4 +183,56 @@ fn ticked_effects(effects: &mut Vec<Effect>, core: &Core, ticked: &Ticked) {
             _ => Id::default(),
         },
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_core::{Command, CommandBatch, JobId, JobOptions, JobSpec, Payload, Priority, Start};
+
+    use super::*;
+
+    #[test]
+    fn later_delay_in_same_entry_is_not_recorded_as_time_of_availability() {
+        let (id, until) = (JobId(1), 5_000);
+        let spec = JobSpec {
+            id,
+            tenant: "default".into(),
+            queue: "q".into(),
+            kind: "mail".into(),
+            schema_version: 1,
+            payload: Payload::default(),
+            priority: Priority::Normal,
+            available_at: until,
+            idempotency_key: None,
+            options: JobOptions::default().into(),
+            ordering: None,
+            metadata: vec![],
+            seed: 7,
+            origin: Origin::Api,
+            history_searched: u64::MAX,
+            start: Start::default(),
+            extras: None,
+        };
+        let mut core = Core::new();
+        let batch = CommandBatch {
+            stamped_at: 1_000,
+            commands: vec![Command::Enqueue(Box::new(spec))],
+            ..CommandBatch::default()
+        };
+        let applied = core.apply(1, batch);
+        let rows = Rows::after(&core, &applied);
+        let records_wait = |state| {
+            let event = Event::JobChanged {
+                tenant: rows.of(id).unwrap().tenant,
+                job: id,
+                state,
+                attempts: 0,
+            };
+            let mut effects = Vec::new();
+            event_effects(&mut effects, &rows, &event, Cause::of(&Command::Tick));
+            effects.contains(&Effect::Waits { job: id.into(), until })
+        };
+        assert!(records_wait(JobState::Scheduled));
+        assert!(!records_wait(JobState::Available));
+    }
 }
