@@ -14,6 +14,8 @@ use crate::{Cluster, NodePorts};
 
 /// The maximum time for a node to start on a busy machine, including the replay of its log.
 pub(in crate::chaos) const RECOVERY_TIMEOUT: Duration = Duration::from_mins(1);
+/// The maximum time for a refill, which late in a long run copies hundreds of megabytes over faulty links.
+pub(super) const REFILL_TIMEOUT: Duration = Duration::from_mins(5);
 /// The exit code of a node that the cluster rejects, for example because the node was removed.
 pub(in crate::chaos) const EXIT_REJECTED: i32 = 4;
 

@@ -12,6 +12,7 @@ use tokio::sync::MutexGuard;
 use tokio::time::Instant;
 
 use super::Fault;
+use super::availability::REFILL_TIMEOUT;
 use super::schedule::{Effect, Injector};
 use crate::NodePorts;
 use crate::chaos::net::MAX_NODE_ID;
@@ -20,8 +21,8 @@ use crate::chaos::net::MAX_NODE_ID;
 const VOTERS_MIN: usize = 3;
 /// The maximum number of voters, which limits the load on the machine.
 const VOTERS_MAX: usize = 5;
-/// How long a membership change may take while other faults are active.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(100);
+/// How long a membership change may take while other faults are active. A new node needs a copy of all data.
+const CHANGE_TIMEOUT: Duration = REFILL_TIMEOUT;
 /// The timeout of a single call to a member.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a membership request is retried after transient errors.

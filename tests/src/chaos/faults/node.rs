@@ -8,15 +8,13 @@ use rand::seq::SliceRandom;
 use tokio::time::Instant;
 
 use super::Fault;
-use super::availability::RECOVERY_TIMEOUT;
+use super::availability::{RECOVERY_TIMEOUT, REFILL_TIMEOUT};
 use super::schedule::{Effect, Injector};
 use crate::Clock;
 use crate::damage;
 
 /// How long a node may take to notice that its disk has free space again.
 const DISK_RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum time for a refill, which late in a long run copies hundreds of megabytes over faulty links.
-const REFILL_TIMEOUT: Duration = Duration::from_mins(5);
 /// How long to wait for a node to perform the disk sync that was set to fail, while other faults are active.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(15);
 /// The probability, in percent, that a process, disk or clock fault targets the leader.
