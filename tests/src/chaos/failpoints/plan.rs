@@ -5,10 +5,16 @@ use std::fmt;
 use super::points::Point;
 
 /// The failpoints that the failpoint tests cannot trigger, each with the reason.
-pub(super) const UNREACHABLE: &[(&str, &str)] = &[(
-    "checkpoint.take.between_parts",
-    "more than 2,000 jobs would have to change between two checkpoints",
-)];
+pub(super) const UNREACHABLE: &[(&str, &str)] = &[
+    (
+        "checkpoint.take.between_parts",
+        "more than 2,000 jobs would have to change between two checkpoints",
+    ),
+    (
+        "fetch.detach.before",
+        "only clusters at the feature levels of releases 0.1 and 0.2 use this code",
+    ),
+];
 
 /// The action of an armed failpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
