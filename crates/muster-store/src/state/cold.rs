@@ -31,7 +31,7 @@ pub(super) struct ColdReader {
     snapshot: Option<OwnedSnapshot>,
     /// Stops the node after a failed read. It is `None` while data is only being verified.
     alarm: Option<Arc<Alarm>>,
-    /// The first failure. The core sees only its text, which does not say whether it is corruption.
+    /// The first failure. The core sees only its text, which does not show whether it is corruption.
     failure: Arc<OnceLock<Error>>,
     read_nanos: Arc<AtomicU64>,
 }
