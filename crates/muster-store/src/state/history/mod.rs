@@ -95,11 +95,9 @@ pub(super) fn put(
 /// Looks up a finished job in the id index. Its record can outlive the job's row, and is returned for as long as the id
 /// is reserved.
 pub(super) fn known(state: &Generation, id: JobId, time: Timestamp) -> Result<Option<KnownJob>> {
-    if let Some(known) = id_index::find(state, id, time)? {
-        return Ok(Some(known));
-    }
-    let row = legacy::job(state, id)?;
-    Ok(row.as_ref().map(KnownJob::from))
+    // A concurrent purge moves the id from the layout of release 0.1 to the index, so the index must be read last.
+    let legacy = legacy::job(state, id)?;
+    Ok(id_index::find(state, id, time)?.or_else(|| legacy.as_ref().map(KnownJob::from)))
 }
 
 /// Returns a finished job, unless it has expired or been removed.

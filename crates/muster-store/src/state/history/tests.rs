@@ -679,8 +679,8 @@ fn deleting_swept_job_of_snapshot_reports_no_corruption() {
     assert!(target.known_job(id).unwrap().is_some());
 }
 
-#[test]
-fn read_during_purge_reports_no_corruption() {
+/// Calls `check` repeatedly for the ids of jobs that another thread is purging, in both layouts.
+fn during_purges(check: impl Fn(&StateStore, JobId)) {
     const JOBS: u64 = 100;
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
@@ -698,10 +698,20 @@ fn read_during_purge_reports_no_corruption() {
         std::thread::scope(|scope| {
             let purge = scope.spawn(|| store.purge(index).unwrap());
             for id in ids.iter().cycle().take_while(|_| !purge.is_finished()) {
-                assert_eq!(store.history_job(*id).unwrap(), None);
+                check(&store, *id);
             }
         });
     }
+}
+
+#[test]
+fn read_during_purge_reports_no_corruption() {
+    during_purges(|store, id| assert_eq!(store.history_job(id).unwrap(), None));
+}
+
+#[test]
+fn id_stays_reserved_during_purge() {
+    during_purges(|store, id| assert!(store.known_job(id).unwrap().is_some()));
 }
 
 #[test]
