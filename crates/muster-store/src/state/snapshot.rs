@@ -133,6 +133,11 @@ impl Snapshots {
         });
     }
 
+    /// Releases the retained snapshot, so that the next transfer creates a new one.
+    pub fn release(&mut self) {
+        self.kept = None;
+    }
+
     /// Returns the snapshot that was retained for transfers, if it includes the log entry at the index `least`.
     pub fn kept(&mut self, least: u64) -> Option<Arc<PinnedSnapshot>> {
         let kept = self.kept.as_mut()?;

@@ -439,6 +439,21 @@ fn verification_of_snapshot_ignores_later_changes_and_modifies_nothing() {
 }
 
 #[test]
+fn corrupt_snapshot_of_intact_state_is_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    store.write(with_ended(1, vec![job(1, 1)])).unwrap();
+    let pinned = store.snapshot_with(1).unwrap().unwrap();
+    let files = pinned.files().unwrap();
+    let table = files.iter().find(|file| file.name.contains(".sst")).unwrap();
+    std::fs::remove_file(&table.path).unwrap();
+    let verified = store.verify_snapshot(&pinned);
+    assert_eq!(crate::alarm::refill_reason(dir.path()).unwrap(), None);
+    assert_eq!(verified.unwrap().ended_jobs, 1);
+    assert_ne!(store.snapshot_with(1).unwrap().unwrap().id, pinned.id);
+}
+
+#[test]
 fn crash_before_pointer_update_keeps_old_state() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());

@@ -51,15 +51,24 @@ impl StateStore {
         Ok(Some(pinned))
     }
 
-    /// Checks every record of a snapshot that this node created. The snapshot shares its files with the state, so
-    /// corruption stops the node. Blocks on disk I/O.
+    /// Checks every record of a snapshot that this node created. A corrupt snapshot is no longer offered for transfers,
+    /// and stops the node if a new snapshot of the state is corrupt too. Blocks on disk I/O.
     pub fn verify_snapshot(&self, pinned: &PinnedSnapshot) -> Result<StateCounts> {
+        self.check_snapshot(pinned).or_else(|error| {
+            tracing::warn!(%error, "a snapshot of this node failed verification; verifying a new snapshot");
+            self.shared.snapshots.lock().release();
+            let current = self.pin_snapshot()?;
+            self.shared.read(self.check_snapshot(&current))
+        })
+    }
+
+    fn check_snapshot(&self, pinned: &PinnedSnapshot) -> Result<StateCounts> {
         // RocksDB's info log must not become a file of the snapshot.
         let scratch = self.shared.snapshots.lock().next_pin();
         let counts = Generation::open_read_only(&pinned.dir, &scratch)
             .and_then(|state| check::until_fault(|report| check::records(&Arc::new(state), report, &mut |_| {})));
         snapshot::remove(&scratch);
-        self.shared.read(counts)
+        counts
     }
 
     /// Releases the retained snapshot and deletes partly received snapshots once they have been unused for ten minutes.
