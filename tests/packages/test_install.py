@@ -63,6 +63,7 @@ def test_man_page_and_completions(muster: Path) -> None:
     assert page.stderr == ""
     for text in ["muster cluster token create", "--payload", "--key-file", "/etc/muster/cluster.toml"]:
         assert text in page.stdout
+    assert page.stdout.count("--no-discovery") == 1
     complete = 'source "$0"; COMP_WORDS=(muster clu); COMP_CWORD=1; _muster muster clu muster; echo "${COMPREPLY[@]}"'
     assert run("bash", "-c", complete, share / "bash-completion/completions/muster") == "cluster\n"
 
