@@ -366,6 +366,13 @@ impl Raft {
         Membership::from(&*membership)
     }
 
+    /// Returns whether this node started without a state and has not caught up with a leader yet. Its state then has
+    /// the initial feature level and settings instead of the cluster's.
+    pub fn lacks_state(&self) -> bool {
+        let parts = &self.0.parts;
+        parts.empty_at_start && !parts.confirmations.has_caught_up(*parts.applied.borrow())
+    }
+
     /// Returns an upper bound on the staleness of this node's applied state.
     pub fn freshness(&self) -> Freshness {
         // Read the applied index first, so that a confirmation never counts for a state that does not include its

@@ -87,6 +87,8 @@ pub(crate) struct Started {
     pub(crate) term_start: Arc<AtomicU64>,
     /// The index of the last log entry that this node may have received before it started.
     pub(crate) received_before_start: LogIndex,
+    /// Whether the node had applied no log entry when it started, because it is new or has discarded its data.
+    pub(crate) empty_at_start: bool,
     pub(crate) archived: Arc<AtomicU64>,
     pub(crate) confirmations: Confirmations,
     /// The context for reading and changing the membership.
@@ -250,6 +252,7 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
     };
     let raft = OpenRaft::new(options.node, config, network, log, machine).await;
     let raft = raft.map_err(|err| Error::Raft(err.to_string()))?;
+    let empty_at_start = state.lock().core.meta().applied == 0;
     if !belongs.address_checked {
         // Neither a peer nor a checkpoint had this node's addresses, so check them against the membership in the local
         // log, if it lists this node.
@@ -330,6 +333,7 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
         availability: Availability::new(raft.clone(), options.election_max),
         term_start,
         received_before_start,
+        empty_at_start,
         confirmations: Confirmations::default(),
         membership: parts,
         facts: facts.clone(),

@@ -32,6 +32,7 @@ mod long_running;
 mod machines;
 mod manual;
 mod membership;
+mod new_node;
 mod one_way;
 mod order;
 mod outage;

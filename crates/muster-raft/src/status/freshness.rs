@@ -5,7 +5,7 @@
 //! a valid bound, because a leader that has lost its quorum still sends heartbeats.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use muster_core::LogIndex;
@@ -19,7 +19,11 @@ const CONFIRMATIONS_MAX: usize = 16;
 /// The most recent read indexes that a leader confirmed, which bound the staleness of this node's state. Cheap to
 /// clone; clones share their state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Confirmations(Arc<Mutex<VecDeque<Confirmation>>>);
+pub(crate) struct Confirmations {
+    recent: Arc<Mutex<VecDeque<Confirmation>>>,
+    /// The first read index that was confirmed after the node started.
+    first: Arc<OnceLock<LogIndex>>,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Confirmation {
@@ -31,17 +35,23 @@ impl Confirmations {
     /// Records a leader's confirmation that the state at `index` includes every write acknowledged before
     /// `requested_at`.
     pub(crate) fn add(&self, requested_at: Instant, index: LogIndex) {
-        let mut kept = self.0.lock();
+        self.first.get_or_init(|| index);
+        let mut kept = self.recent.lock();
         if kept.len() >= CONFIRMATIONS_MAX {
             kept.pop_front();
         }
         kept.push_back(Confirmation { requested_at, index });
     }
 
+    /// Returns whether the state at index `applied` includes every write that was acknowledged before the node started.
+    pub(crate) fn has_caught_up(&self, applied: LogIndex) -> bool {
+        self.first.get().is_some_and(|first| *first <= applied)
+    }
+
     /// Returns an upper bound on the staleness at `now` of the state at index `applied`, or `None` if that state is
     /// behind every retained read index.
     pub(crate) fn age(&self, applied: LogIndex, now: Instant) -> Option<Duration> {
-        let kept = self.0.lock();
+        let kept = self.recent.lock();
         let newest = kept
             .iter()
             .filter(|confirmation| confirmation.index <= applied)
@@ -74,5 +84,18 @@ mod tests {
         }
         assert_eq!(confirmations.age(30, after(4_000)), None, "too far behind to say");
         assert!(confirmations.age(1_099, after(4_000)).is_some());
+    }
+
+    #[test]
+    fn node_has_caught_up_once_it_has_applied_the_first_confirmation() {
+        let confirmations = Confirmations::default();
+        assert!(!confirmations.has_caught_up(100));
+        for index in 10..100 {
+            confirmations.add(Instant::now(), index);
+        }
+        assert_eq!(
+            [9, 10].map(|applied| confirmations.has_caught_up(applied)),
+            [false, true]
+        );
     }
 }

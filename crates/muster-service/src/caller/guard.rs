@@ -29,7 +29,7 @@ use crate::errors::{Error, Violation};
 
 /// The header that carries the caller's credential.
 const AUTHORIZATION_HEADER: &str = "authorization";
-/// The maximum time to catch up with the leader when an API key is unknown and may have just been created.
+/// The maximum time to catch up with the leader before a call is rejected.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The minimum interval between checks for revoked API keys, whose open streams are then closed.
 const REVOCATION_CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -136,6 +136,11 @@ impl Guard {
         let from = self.address_of(peer, headers);
         let origin = Origin { call, from, local };
         let right = right.ok_or_else(|| Error::Unsupported("no role is permitted to call this method".to_owned()))?;
+        // Handlers read the feature level, limits and roles from the local state. `Find` calls report the node's status,
+        // which operators need while it catches up.
+        if right != Right::Find && self.raft.lacks_state() {
+            return Err(Error::StateMissing.into());
+        }
         let requested_tenant = tenant::of_headers(headers)?;
         let Some(text) = self.credential(headers) else {
             let certified = peer.and_then(|peer| self.external.by_certificate(peer.certificate.as_deref()?));
@@ -299,10 +304,14 @@ impl Guard {
         }
     }
 
-    /// Refreshes this node's keys before a credential is rejected: an API key may have just been created on another
-    /// node, and a provider may have a new signing key. Fails if the refresh is impossible, in which case the
-    /// credential must not be reported as invalid.
+    /// Refreshes this node's state and keys before a call is rejected: the node may be new, an API key may have just
+    /// been created on another node, and a provider may have a new signing key. Fails if the refresh is impossible, in
+    /// which case the credential must not be reported as invalid.
     pub async fn catch_up(&self, headers: &HeaderMap) -> Result<(), Error> {
+        if self.raft.lacks_state() {
+            let received = self.raft.linearize(Instant::now() + CATCH_UP_TIMEOUT).await;
+            received.map_err(|_| Error::StateMissing)?;
+        }
         let text = self.credential(headers).unwrap_or_default();
         if Key::parse(text).is_none() {
             return self.external.refresh_if_key_unknown(text).await;

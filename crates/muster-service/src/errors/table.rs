@@ -347,6 +347,7 @@ errors! {
         NotDone(cause: String) => ("not done: {cause}") retry(RETRY_SOON);
         // There is no retry delay, because another node may be able to respond immediately.
         Behind(cause: ReadError) => ("not done: {cause}; try another node");
+        StateMissing => ("not done: this node has not received the cluster's state yet; try another node");
         @[Refused(Refusal::SearchHistoryAgain { .. })] retry(RETRY_SOON);
     }
     LeadNotTaken "LEAD_NOT_TAKEN" Unavailable {

@@ -107,7 +107,10 @@ where
                 let service = self.service.clone();
                 Either::Right(Box::pin(async move {
                     let mut denied = denied;
-                    if matches!(*denied.error, Error::KeyInvalid | Error::NotDone(_)) {
+                    if matches!(
+                        *denied.error,
+                        Error::KeyInvalid | Error::NotDone(_) | Error::StateMissing
+                    ) {
                         let current = auth.guard.catch_up(request.headers()).await.map_err(Denied::from);
                         let (path, headers) = (request.uri().path(), request.headers());
                         match current.and_then(|()| auth.guard.admit(path, headers, peer.as_ref(), auth.local)) {
