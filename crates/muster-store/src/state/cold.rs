@@ -61,6 +61,11 @@ impl ColdReader {
         }
     }
 
+    /// Returns the first error of this reader or of its snapshots.
+    pub(super) fn failure(&self) -> Option<Error> {
+        self.failure.get().cloned()
+    }
+
     fn options(&self) -> ReadOptions {
         let mut options = ReadOptions::default();
         if let Some(snapshot) = &self.snapshot {
@@ -163,7 +168,6 @@ pub(super) fn put(state: &Generation, batch: &mut WriteBatch, changes: &ColdChan
 /// Compares the cold jobs with their indexes and summaries, and returns their number.
 pub(super) fn verify(state: &Arc<Generation>, progress: &mut dyn FnMut()) -> Result<u64> {
     let reader = Arc::new(ColdReader::for_verification(state));
-    let failure = Arc::clone(&reader.failure);
-    muster_core::verify_cold_jobs(reader, progress)
-        .map_err(|error| failure.get().cloned().unwrap_or_else(|| Error::damaged(WHAT, error.0)))
+    muster_core::verify_cold_jobs(reader.clone(), progress)
+        .map_err(|error| reader.failure().unwrap_or_else(|| Error::damaged(WHAT, error.0)))
 }

@@ -34,15 +34,20 @@ pub(super) fn all(state: &Generation) -> Result<Loaded> {
 /// Rebuilds the state machine from the checkpointed rows as they are read. `pager` keeps the payloads of a large
 /// backlog out of memory. Without it, the payloads are replaced by zeros, and the state is only fit to be checked.
 pub(super) fn restore(state: &Generation, cold: ColdReader, pager: Option<&Pager>) -> Result<Restored> {
-    let cold = Arc::new(cold);
+    let reader = Arc::new(cold);
+    let cold = Arc::clone(&reader);
     let Meta { applied, membership } = state.meta()?;
     let core = rows(state, |rows| match pager {
         _ if applied.is_none() => Core::restore_streamed(std::iter::empty(), cold),
         Some(pager) => pager.restore(rows, cold),
         None => Core::restore_streamed(without_payloads(rows), cold),
-    })?;
+    });
+    // The core reports every failed read as an inconsistency, even if the data is intact.
+    if let Some(error) = reader.failure().filter(|error| !error.is_damage()) {
+        return Err(error);
+    }
     Ok(Restored {
-        core,
+        core: core?,
         applied,
         membership,
     })

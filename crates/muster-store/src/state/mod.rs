@@ -235,11 +235,11 @@ impl StateStore {
         let of = state.records();
         let counts = check::records(&state, report, &mut |records| read(records, of))?;
         check::indexes(&state, report)?;
-        // Unreadable rows have already been reported.
-        Ok((
-            counts,
-            load::restore(&state, ColdReader::for_verification(&state), None).ok(),
-        ))
+        match load::restore(&state, ColdReader::for_verification(&state), None) {
+            Err(error @ Error::Database { .. }) if !error.is_damage() => Err(error),
+            // Corrupt rows have already been reported.
+            restored => Ok((counts, restored.ok())),
+        }
     }
 
     fn state(&self) -> Arc<Generation> {

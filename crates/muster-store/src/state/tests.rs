@@ -512,3 +512,34 @@ fn full_disk_writes_checkpoint_without_flush() {
     assert_eq!(store.shared.space.refresh().unwrap().room, SpaceLevel::Enough);
     assert!(store.write(with_rows(5)).unwrap().flushed);
 }
+
+#[test]
+fn transient_error_while_restoring_cold_jobs_is_not_corruption() {
+    const LANE_SUMMARY_TAG: u8 = 0x11;
+    let dir = tempfile::tempdir().unwrap();
+    // There are more files than the database keeps open, so the restore has to open some.
+    let options = StoreOptions {
+        files_max: 50,
+        ..options(dir.path())
+    };
+    {
+        let store = open_with(&options).unwrap();
+        let state = store.state();
+        let family = &state.create_cold_families().unwrap()[muster_core::ColdFamily::Ordered as usize];
+        for lane in 0..8 {
+            state.db.delete_cf(family, [LANE_SUMMARY_TAG, lane]).unwrap();
+            state.db.flush_cf(family).unwrap();
+        }
+    }
+    let store = open_with(&options).unwrap();
+    for file in store.state().db.live_files().unwrap() {
+        let name = file.name.trim_start_matches('/');
+        let path = dir.path().join(generation::name(FIRST)).join(name);
+        // Like a shortage of file descriptors, a link to itself fails the open without indicating corruption.
+        std::fs::remove_file(&path).unwrap();
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+    }
+    let error = store.restore().map(|restored| restored.core.err()).unwrap_err();
+    assert!(error.to_string().starts_with("reading cold jobs"), "{error}");
+    assert!(!error.is_damage(), "{error}");
+}
