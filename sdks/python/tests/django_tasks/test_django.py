@@ -61,11 +61,22 @@ def test_task_can_suspend(client, task):
     assert signals == ["signal RUNNING", "signal SUCCESSFUL"]
 
 
+def test_task_does_not_start_before_it_was_enqueued(monkeypatch):
+    class FastClock(datetime):
+        @classmethod
+        def now(cls, tz=None):
+            return datetime.now(tz) + timedelta(minutes=5)
+
+    monkeypatch.setattr("muster.django._backend.datetime", FastClock)
+    result = finished(shop.add.enqueue(1, b=2))
+    assert result.enqueued_at <= result.started_at <= result.finished_at
+
+
 def test_result_and_signals(client):
     result = shop.add.enqueue(1, b=2)
     assert result.status == TaskResultStatus.READY
     assert (finished(result).return_value, result.attempts, result.errors) == (3, 1, [])
-    assert result.enqueued_at < result.finished_at and result.started_at <= result.finished_at
+    assert result.enqueued_at <= result.started_at <= result.finished_at
     stored = shop.add.get_result(result.id)
     assert (stored.task, stored.args, stored.kwargs) == (shop.add, [1], {"b": 2})
     job = client.handle(result.id).get()

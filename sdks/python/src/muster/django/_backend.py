@@ -114,12 +114,17 @@ class Backend(BaseTaskBackend):
             raise TaskResultDoesNotExist(result_id)
         # Reading the result first raises a clear error if the key may not read job data.
         value = job.result
+        result = self.load(job.id, job.queue, job._codec.read_payload(job._message.payload)[0])
+        started_at = _local(job.history[0].started_at if job.history else None)
+        finished_at = _local(job.ended_at)
         return update(
-            self.load(job.id, job.queue, job._codec.read_payload(job._message.payload)[0]),
+            result,
             status=_STATUSES.get(job.state, TaskResultStatus.READY),
-            started_at=_local(job.history[0].started_at if job.history else None),
+            # The producer's clock is more precise than the cluster's, and can be ahead of it.
+            enqueued_at=min(filter(None, (result.enqueued_at, started_at, finished_at))),
+            started_at=started_at,
             last_attempted_at=_local(job.started_at),
-            finished_at=_local(job.ended_at),
+            finished_at=finished_at,
             worker_ids=[attempt.worker for attempt in job.history],
             errors=_errors(job),
             _return_value=value,
