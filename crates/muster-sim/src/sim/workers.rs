@@ -262,15 +262,16 @@ impl World<'_> {
         self.after(10_000, SimEvent::Work(number, WorkerEvent::Connect(incarnation)));
     }
 
-    /// Makes a simulated worker start an assigned job. A job that is suspected of crashing workers first waits, as if
-    /// for the worker's other jobs, and then has its start confirmed.
+    /// Makes a simulated worker start an assigned job. A job that is suspected of crashing workers first waits if the
+    /// worker has other jobs, and then has its start confirmed.
     fn receive(&mut self, number: usize, assignment: Box<Assignment>) {
         if assignment.precaution.is_none() || !confirms_starts(number) {
             return self.start(number, &assignment);
         }
         let fence = assignment.lease.fence();
         self.workers[number].suspects.insert(fence, assignment);
-        let wait = self.rng.between(0, 400_000);
+        let is_idle = self.workers[number].runs.is_empty();
+        let wait = self.rng.between(0, if is_idle { 1_000 } else { 400_000 });
         self.after(wait, SimEvent::Work(number, WorkerEvent::Confirm(fence)));
     }
 
