@@ -3,9 +3,11 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use muster_client::{Client, Code, Enqueue, JobId, JobState, RawJob};
+use muster_store::{Checkpoint, Store, StoreOptions};
 use muster_tests::{Cluster, SmallDisk, eventually};
 
 const LONG: Duration = Duration::from_secs(40);
@@ -174,4 +176,42 @@ async fn majority_with_full_disks_rejects_writes_serves_reads_and_recovers() {
     for id in ids {
         client.get(id).await.unwrap();
     }
+}
+
+/// Opens a store that has one table file and one unflushed checkpoint, and then fills its disk.
+fn store_on_full_disk(dir: &Path) -> (SmallDisk, Store) {
+    let disk = SmallDisk::mount(dir, SIZE);
+    let options = StoreOptions {
+        flush_interval: Duration::from_hours(1),
+        ..StoreOptions::new(dir)
+    };
+    let store = Store::open(options).unwrap();
+    store.state().write(Checkpoint::default()).unwrap();
+    store.state().flush().unwrap();
+    store.state().write(Checkpoint::default()).unwrap();
+    disk.fill();
+    (disk, store)
+}
+
+#[tokio::test]
+async fn flush_succeeds_after_a_compaction_ran_out_of_space() {
+    let dir = tempfile::tempdir().unwrap();
+    let (disk, store) = store_on_full_disk(dir.path());
+    // RocksDB compacts the table file when the verification releases its snapshot.
+    store.state().verify().unwrap();
+    eventually("a compaction fails", LONG, async || {
+        (store.state().properties().background_errors > 0).then_some(())
+    })
+    .await;
+    disk.free();
+    store.state().flush().unwrap();
+}
+
+#[test]
+fn flush_that_runs_out_of_space_is_fatal() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_disk, store) = store_on_full_disk(dir.path());
+    let error = store.state().flush().unwrap_err();
+    assert!(error.to_string().contains("No space left on device"), "{error}");
+    assert!(store.state().write(Checkpoint::default()).is_err());
 }

@@ -4,13 +4,14 @@ use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use muster_core::{ColdFamily, LogIndex, Row, RowKey, Timestamp};
 use muster_failpoint::failpoint;
 use parking_lot::{Mutex, RwLock};
 use rocksdb::{
     BoundColumnFamily, Cache, ColumnFamilyDescriptor, DBWithThreadMode, FlushOptions, MultiThreaded, Options,
-    SnapshotWithThreadMode,
+    SnapshotWithThreadMode, WriteBatch,
 };
 
 use super::families::{self, COLD, FAMILIES, HISTORY, IDS, JOBS, KEYS, ROWS};
@@ -25,6 +26,10 @@ pub(crate) const POINTER: &str = "state.current";
 /// The prefix of the state databases' directory names, which is followed by a number that distinguishes successive
 /// databases.
 const PREFIX: &str = "state-";
+/// How long a flush waits for RocksDB to clear the error of a compaction that ran out of space. RocksDB checks for free
+/// space every five seconds.
+const COMPACTION_RECOVERY_TIMEOUT: Duration = Duration::from_secs(12);
+const COMPACTION_RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A database in which column families can be created while it is shared.
 pub(super) type Db = DBWithThreadMode<MultiThreaded>;
@@ -299,11 +304,21 @@ impl Generation {
         let families: Vec<_> = families.iter().collect();
         failpoint!("state.flush.before", Error::injected);
         let time = self.time()?;
-        self.db
-            .flush_cfs_opt(&families, &FlushOptions::default())
-            .map_err(Error::database("flushing the state"))?;
+        let deadline = Instant::now() + COMPACTION_RECOVERY_TIMEOUT;
+        while let Err(error) = self.db.flush_cfs_opt(&families, &FlushOptions::default()) {
+            if !self.is_compaction_out_of_space(&error) || Instant::now() >= deadline {
+                return Err(Error::database("flushing the state")(error));
+            }
+            std::thread::sleep(COMPACTION_RECOVERY_POLL_INTERVAL);
+        }
         self.flushed_time.store(time, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Returns whether a flush only reported the error of an earlier compaction that ran out of space. Such a compaction
+    /// loses no data. The database still accepts writes after it, but not after a flush that has itself failed.
+    fn is_compaction_out_of_space(&self, error: &rocksdb::Error) -> bool {
+        error.as_ref().contains("No space left on device") && self.db.write_without_wal(WriteBatch::default()).is_ok()
     }
 }
 
