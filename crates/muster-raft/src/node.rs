@@ -610,9 +610,7 @@ async fn set_level(submitter: &Submitter) -> bool {
     let (level, deadline) = (SECOND_RELEASE, Instant::now() + Duration::from_secs(5));
     let raised = submitter.submit(vec![Command::SetLevel { level }], deadline).await;
     let done = raised.as_deref().is_ok_and(|replies| replies == [Reply::Done]);
-    if done {
-        tracing::info!(level, "the cluster now uses the feature level of release 0.2");
-    } else {
+    if !done {
         tracing::warn!(?raised, level, "the feature level has not been raised yet");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
