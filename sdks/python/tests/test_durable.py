@@ -427,6 +427,33 @@ def test_suspension_that_would_lose_a_follow_up_job_fails_the_job(app, pack, swa
     assert "step 'plan' called on_success" in str(attempt.exception)
 
 
+@pytest.mark.parametrize(
+    ("calls", "error"),
+    [
+        ("resume listen checkpoint", "the signal 'go' is received between resume and checkpoint"),
+        ("resume on_success checkpoint sleep", "on_success was called between resume and checkpoint"),
+        ("resume on_success checkpoint", None),
+        ("listen on_success resume checkpoint sleep", None),
+        ("resume checkpoint listen on_success sleep", None),
+    ],
+)
+def test_checkpoint_must_not_skip_a_signal_or_a_follow_up_job(app, pack, calls, error):
+    def handler(job):
+        actions = {
+            "resume": lambda: job.resume(0),
+            "checkpoint": lambda: job.checkpoint(1),
+            "listen": lambda: job.listen("go"),
+            "on_success": lambda: job.on_success(pack.prepare(1)),
+            "sleep": lambda: job.sleep_for("rest", 1),
+        }
+        for call in calls.split():
+            actions[call]()
+
+    attempt = run(app, handler, check=False)
+    assert (attempt.outcome, len(attempt.children)) == (("dead", 0) if error else ("succeeded", 1))
+    assert error is None or error in str(attempt.exception)
+
+
 @pytest.mark.parametrize("suspends", [False, True])
 def test_follow_up_job_that_is_not_lost_is_enqueued(app, pack, suspends):
     def handler(job):

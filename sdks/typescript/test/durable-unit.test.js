@@ -284,6 +284,30 @@ test("failed children and recorded errors throw the same error in every replay",
   assert.equal(snoozed.outcome, "snoozed");
 });
 
+test("a checkpoint must not skip a signal or a follow-up job", async () => {
+  const actions = {
+    resume: (job) => job.resume(),
+    checkpoint: (job) => job.checkpoint(1),
+    receive: (job) => job.receive("go"),
+    onSuccess: (job) => job.onSuccess(child, 1),
+    sleep: (job) => job.sleepFor("sleep", 1),
+  };
+  for (const [calls, message] of [
+    ["resume receive checkpoint", /^The signal "go" is received between resume and checkpoint/],
+    ["resume onSuccess checkpoint sleep", /^onSuccess was called between resume and checkpoint/],
+    ["resume onSuccess checkpoint"],
+    ["receive onSuccess resume checkpoint sleep"],
+    ["resume checkpoint receive onSuccess sleep"],
+  ]) {
+    const handler = async (job) => {
+      for (const call of calls.split(" ")) await actions[call](job);
+    };
+    const { outcome, error, children } = await run(handler, { signals: { go: [null] } });
+    assert.deepEqual([outcome, children.length], message ? ["permanent", 0] : ["succeeded", 1], calls);
+    if (message) assert.match(error.message, message);
+  }
+});
+
 test("a job fails instead of suspending if that would lose a follow-up job from a step's function", async () => {
   const notify = (job) =>
     job.step("notify", async () => {

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::children::Children;
+use super::durable::CheckpointGuard;
 use super::failure::JobError;
 use super::log::{self, Lines};
 use super::notes::{self, Notes};
@@ -338,9 +339,14 @@ impl Context {
     /// when this method returns and is written to the log within about a second. A queued checkpoint is recorded before
     /// the outcome that the attempt reports. While the cluster's job memory is exhausted, the job keeps its earlier
     /// checkpoint instead of a larger one.
+    ///
+    /// Fails if the handler has listened for a signal since it called [`Context::last_checkpoint`], because every run
+    /// receives the signals from the first one.
     pub fn checkpoint(&self, state: impl Into<Bytes>) -> Result<(), JobError> {
         let state = state.into();
         notes::check_checkpoint(state.len())?;
+        let waits = self.steps().waits();
+        waits.checkpoint_guard(CheckpointGuard::before_checkpoint)?;
         self.inner.notes.update(self.fence(), |note| {
             *self.inner.saved_checkpoint.lock() = Some(state.clone());
             note.checkpoint = Some(state);
@@ -350,6 +356,7 @@ impl Context {
 
     /// Returns the checkpoint that an earlier attempt saved, if any.
     pub fn last_checkpoint(&self) -> Option<&Bytes> {
+        self.steps().waits().checkpoint_guard(CheckpointGuard::note_resume);
         Some(&self.inner.checkpoint).filter(|state| !state.is_empty())
     }
 

@@ -463,6 +463,32 @@ async fn follow_up_in_a_step_fails_the_job_instead_of_suspending_it() {
     assert_eq!(describe(flow.run(Vec::new()).await), "1 of nap");
 }
 
+#[tokio::test]
+async fn checkpoint_must_not_skip_a_signal_or_a_follow_up_job() {
+    async fn handler(context: Context, calls: &str) -> Result<String, JobError> {
+        for call in calls.split(' ') {
+            match call {
+                "resume" => assert_eq!(context.last_checkpoint(), None),
+                "checkpoint" => context.checkpoint("1")?,
+                "listen" => drop(context.listen("go", None).await?),
+                "follow-up" => context.enqueue_on_success(&Pack(1))?,
+                timer => context.sleep_for(timer, HOUR).await?,
+            }
+        }
+        Ok("done".to_owned())
+    }
+    for (calls, expected) in [
+        ("resume listen checkpoint", "dead StepNotKept []"),
+        ("resume follow-up checkpoint nap", "dead CannotSuspend []"),
+        ("resume follow-up checkpoint", "done"),
+        ("listen follow-up resume checkpoint nap", "1 of nap"),
+        ("resume checkpoint listen follow-up nap", "1 of nap"),
+    ] {
+        let mut flow = Flow::start(move |context| handler(context, calls)).await;
+        assert_eq!(describe(flow.run(Vec::new()).await), expected, "{calls}");
+    }
+}
+
 async fn book(context: Context) -> Result<String, JobError> {
     let full = async || Err::<String, _>(JobError::retry("no rooms").with_class("Full"));
     context.step_recording_errors("book", full).await

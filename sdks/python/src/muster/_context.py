@@ -16,6 +16,7 @@ from typing import Any, Literal, Protocol, TypeAlias, TypeVar, cast, overload
 
 from . import _json, _producer, _roundtrip, _tracing, _unset
 from . import _values as check
+from ._checkpoints import CheckpointGuard
 from ._codec import Codec
 from ._connection import Connection
 from ._errors import DecryptionError, InvalidArgument, MusterError
@@ -66,6 +67,7 @@ class Context(Waits):
     """One attempt of a job. Handlers get it from `muster.current()`."""
 
     _step_state: Steps | None = None
+    _checkpoint_guard: CheckpointGuard | None = None
     _is_grouped = False
     # The thread that calls the handler.
     _thread = 0
@@ -266,10 +268,13 @@ class Context(Waits):
         data = self._codec.encrypt_result(self.id, _roundtrip.encode("checkpoint", state, type(state)))
         if len(data) > _CHECKPOINT_BYTES_MAX:
             raise CheckpointTooLarge(f"the checkpoint has {len(data)} bytes; the limit is {_CHECKPOINT_BYTES_MAX}")
+        if guard := self._checkpoint_guard:
+            guard.before_checkpoint()
         self._sink.record(self, lambda notes: setattr(notes, "checkpoint", data), flush=True)
 
     def resume(self, default: T, *, type: Any = Any) -> T:
         """Returns the last checkpoint of an earlier attempt, converted to `type`, or `default` if there is none."""
+        self._checkpoint_guard = self._checkpoint_guard or CheckpointGuard()
         try:
             data = self._codec.decrypt_result(self._job.checkpoint)
         except DecryptionError as error:
@@ -348,6 +353,8 @@ class Context(Waits):
         self._children_bytes += spec.ByteSize()
         if steps := self._step_state:
             steps.with_follow_ups += steps.enclosing_steps()
+        if guard := self._checkpoint_guard:
+            guard.has_follow_up = True
 
     def _extend_batch(self, jobs: Iterable[NewJob[Any]]) -> Op[list[JobHandle[Any]]]:
         """Adds jobs to this job's batch immediately. They remain if the attempt fails, so give them a `key`."""

@@ -142,14 +142,15 @@ class Steps:
         return [name for steps, name in _FUNCTIONS.get() if steps is self]
 
     def lost_follow_up_error(self) -> StepNotKept | None:
-        """Returns an error if a stored step has added a follow-up job, which the next run would not add again."""
+        """Returns an error if a stored step or a checkpoint would keep the next run from adding a follow-up job."""
         for name in self.with_follow_ups:
             if name in self.results or (name, 0) in self.records:
                 return StepNotKept(
                     f"step {name!r} called on_success, but the follow-up job would be lost because the job suspends "
                     "and the step does not run again; call on_success outside the step, or use start"
                 )
-        return None
+        guard = self._context._checkpoint_guard
+        return guard.suspension_error() if guard else None
 
     def is_recordable(self, error: Exception) -> bool:
         return not self._context.stop_reason and not isinstance(unwrap(error), Retry | Snooze | Throttled)
@@ -213,6 +214,8 @@ class Steps:
         return key[1] > 0 and key not in self._opened and not self.records[key].HasField("opened_at")
 
     def take_signal_number(self, name: str) -> int:
+        if guard := self._context._checkpoint_guard:
+            guard.signal = name
         receiver = Receiver(self._context._task)
         with self.suspension.lock:
             self.suspension.raise_if_decided()

@@ -20,6 +20,7 @@ import type { Note, Outcome, StopReason } from "./messages.js";
 import { failureOutcome, JobStopped, Permanent, Retry, sealFailure, workerError } from "./outcome.js";
 import { payloadOf, type StartedJob } from "./start.js";
 import type { DurableCalls, ReceivedEvent, StepOptions } from "./steps/api.js";
+import { CheckpointGuard } from "./steps/checkpoints.js";
 import { Steps } from "./steps/steps.js";
 import { Waits } from "./steps/waits.js";
 import { CHECKPOINT_LIMIT, encodeValue, RESULT_LIMIT, sealValue } from "./values.js";
@@ -57,6 +58,7 @@ export class Attempt<State> implements JobContext<State> {
   #steps: Steps | undefined;
   #waits: Waits | undefined;
   #children: Children | undefined;
+  #checkpointGuard: CheckpointGuard | undefined;
   #parents: Record<string, ParentResult> | undefined;
 
   readonly id: string;
@@ -196,10 +198,12 @@ export class Attempt<State> implements JobContext<State> {
 
   readonly checkpoint = (value: unknown): void => {
     const plain = encodeValue("checkpoint", value);
+    this.#checkpointGuard?.beforeCheckpoint();
     this.#note({ checkpoint: sealValue(this.#scope.codec, this, "checkpoint", plain, CHECKPOINT_LIMIT) });
   };
 
   readonly resume = <T>(): T | undefined => {
+    this.#checkpointGuard ??= new CheckpointGuard();
     try {
       return decodeJsonOrBytes(this.#scope.codec.openResult(this, this.#job.checkpoint)) as T | undefined;
     } catch (error) {
@@ -259,6 +263,7 @@ export class Attempt<State> implements JobContext<State> {
     if (this.#finished) throw new InvalidArgumentError("onSuccess", "was called after the handler returned");
     (this.#children ??= new Children(this.#scope, this.metadata)).add({ job, input, options });
     this.#steps?.functions.noteFollowUp();
+    this.#checkpointGuard?.noteFollowUp();
   };
 
   readonly extendBatch = (requests: readonly JobRequest[]): Promise<void> => {
@@ -385,6 +390,7 @@ export class Attempt<State> implements JobContext<State> {
       stopSignal: () => this.signal,
       timeLeft: this.timeLeft,
       isGrouped: () => this.grouped,
+      checkpointGuard: () => this.#checkpointGuard,
       ended: ({ error }) => this.#layers.release(error),
       calledLate: ({ error }) => {
         // The caller may be middleware, which then cannot return by itself.

@@ -9,6 +9,7 @@ use muster_proto::v1;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::checkpoints::CheckpointGuard;
 use super::order::Order;
 use super::timeline::Timeline;
 use crate::worker::failure::JobError;
@@ -50,6 +51,7 @@ struct State {
     interruption: Option<Box<JobError>>,
     /// The steps whose functions have added a follow-up job in this attempt, and whether each step has been stored.
     follow_up_steps: BTreeMap<String, bool>,
+    checkpoint_guard: CheckpointGuard,
 }
 
 /// A branch of the handler that continues when `count` of `steps` have completed.
@@ -229,6 +231,7 @@ impl Waits {
     fn interrupt_if_unchanged(&self, version: u64) -> Option<JobError> {
         let mut state = self.state.lock();
         let outcome = state.outcome_if_idle().filter(|_| state.version == version)?;
+        let outcome = state.checkpoint_guard.suspension_error().unwrap_or(outcome);
         let outcome = state.lost_follow_up().unwrap_or(outcome);
         state.interruption = Some(Box::new(outcome.clone()));
         Some(outcome)
@@ -245,6 +248,10 @@ impl Waits {
 
     pub(super) fn timeline<T>(&self, access: impl FnOnce(&mut Timeline) -> T) -> T {
         access(&mut self.state.lock().timeline)
+    }
+
+    pub(in crate::worker) fn checkpoint_guard<T>(&self, access: impl FnOnce(&mut CheckpointGuard) -> T) -> T {
+        access(&mut self.state.lock().checkpoint_guard)
     }
 
     pub(in crate::worker) fn records(&self) -> Vec<v1::StepRecord> {
@@ -300,8 +307,9 @@ impl Waits {
         Ok(InFlight(self))
     }
 
-    /// Records that the calling step function, if any, has added a follow-up job.
+    /// Records that the handler or the calling step function has added a follow-up job.
     pub(in crate::worker) fn note_follow_up(&self) {
+        self.checkpoint_guard(CheckpointGuard::note_follow_up);
         if let Ok(name) = IN_STEP_FUNCTION.try_with(String::clone) {
             self.state.lock().follow_up_steps.insert(name, false);
         }
@@ -328,6 +336,7 @@ impl Waits {
     pub(super) async fn begin_listening(&self, name: &str) -> Result<Receiving<'_>, JobError> {
         let names = vec![name.to_owned()];
         let checked = self.change(|state| {
+            state.checkpoint_guard.note_signal(name);
             let checked = state.order.check_not_receiving(name);
             checked.map(|()| state.order.start_receiving(&names))
         });

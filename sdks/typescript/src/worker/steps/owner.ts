@@ -1,6 +1,7 @@
 import type { Scope } from "../../client/scope.js";
 import type { StartedJob } from "../start.js";
 import type { BranchesOwner } from "./branches.js";
+import type { CheckpointGuard } from "./checkpoints.js";
 
 /** The attempt to which the steps belong. */
 export interface StepOwner extends Pick<BranchesOwner, "ended" | "calledLate"> {
@@ -16,4 +17,6 @@ export interface StepOwner extends Pick<BranchesOwner, "ended" | "calledLate"> {
   timeLeft(): number;
   /** Whether a group handler runs the job. */
   isGrouped(): boolean;
+  /** Undefined until the handler calls `resume`. */
+  checkpointGuard(): CheckpointGuard | undefined;
 }

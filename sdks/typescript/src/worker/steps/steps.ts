@@ -149,11 +149,16 @@ export class Steps {
 
   #beforeSuspending(): void {
     this.opener.reportUnobserved();
-    if (this.#followUpStep === undefined) return;
+    const error = this.#stepFollowUpError() ?? this.owner.checkpointGuard()?.suspensionError();
+    if (error) this.branches.interrupt(error);
+  }
+
+  #stepFollowUpError(): Error | undefined {
+    if (this.#followUpStep === undefined) return undefined;
     const message =
       `Step "${this.#followUpStep}" called onSuccess, and suspending the job would lose that follow-up job because ` +
       "the step does not run again; call onSuccess outside the step, or use start";
-    this.branches.interrupt(workerError(Permanent, "ChildRefused", message));
+    return workerError(Permanent, "ChildRefused", message);
   }
 
   #read(name: string, stored: Uint8Array): unknown {

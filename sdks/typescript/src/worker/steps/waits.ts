@@ -68,6 +68,7 @@ export class Waits {
   readonly receive = (name: string, options: ReceiveOptions = {}): Wait => {
     this.#checkCanWait();
     checked(() => check.text("name", name, NAME_BYTES_MAX, 1));
+    this.#steps.owner.checkpointGuard()?.noteSignal(name);
     const handles = this.#signals.get(name) ?? [];
     for (const handle of handles) {
       const entry = this.#entryOf(handle);

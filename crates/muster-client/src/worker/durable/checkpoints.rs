@@ -1,0 +1,45 @@
+//! Detects checkpoints that would make a later run skip a call that every run must repeat.
+
+use crate::worker::failure::JobError;
+
+/// Tracks the calls after `last_checkpoint`, which a run that starts from a later checkpoint may skip.
+#[derive(Debug, Default)]
+pub(in crate::worker) struct CheckpointGuard {
+    has_resumed: bool,
+    signal: Option<String>,
+    has_follow_up: bool,
+    skips_follow_up: bool,
+}
+
+impl CheckpointGuard {
+    pub(in crate::worker) fn note_resume(&mut self) {
+        self.has_resumed = true;
+    }
+
+    pub(super) fn note_signal(&mut self, name: &str) {
+        self.signal = self.has_resumed.then(|| name.to_owned());
+    }
+
+    pub(super) fn note_follow_up(&mut self) {
+        self.has_follow_up = self.has_resumed;
+    }
+
+    pub(in crate::worker) fn before_checkpoint(&mut self) -> Result<(), JobError> {
+        if let Some(name) = &self.signal {
+            let message = format!(
+                "the signal {name:?} is received between `last_checkpoint` and `checkpoint`, so a later run could \
+                process it twice; receive it before `last_checkpoint`, or use steps instead of a checkpoint"
+            );
+            return Err(JobError::permanent(message).with_class("StepNotKept"));
+        }
+        self.skips_follow_up = self.has_follow_up;
+        Ok(())
+    }
+
+    pub(super) fn suspension_error(&self) -> Option<JobError> {
+        let message = "`enqueue_on_success` was called between `last_checkpoint` and `checkpoint`, so suspending the \
+            job could lose that follow-up job; call `enqueue_on_success` after the last checkpoint, or use `start`";
+        self.skips_follow_up
+            .then(|| JobError::permanent(message).with_class("CannotSuspend"))
+    }
+}
