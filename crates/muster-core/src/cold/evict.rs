@@ -54,7 +54,9 @@ impl Core {
         self.cold.changed_lanes.insert(lane);
         self.cold.evictions += 1;
         if let Some(cold) = self.dispatch.cold_lane_mut(job.lane) {
+            self.cold.lane_memory -= cold.memory();
             cold.totals.add(totals);
+            self.cold.lane_memory += cold.memory();
             if let Some(at) = entries.lane {
                 cold.levels[job.spec.priority as usize].insert(at);
             }

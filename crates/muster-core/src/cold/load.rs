@@ -184,7 +184,9 @@ impl Core {
         self.cold.loads += 1;
         let cold_lane = self.dispatch.cold_lane_mut(lane);
         if let Some(cold) = cold_lane {
+            self.cold.lane_memory -= cold.memory();
             cold.totals.subtract(totals);
+            self.cold.lane_memory += cold.memory();
             cold.levels[job.spec.priority as usize].len -= u64::from(entries.lane.is_some());
         }
         if cold_lane.take_if(|cold| cold.totals.jobs.total() == 0).is_some() {

@@ -44,8 +44,6 @@ use crate::core::Core;
 use crate::protocol::ids::Timestamp;
 use crate::protocol::query::Acceptance;
 
-/// The memory of the summary of a lane that has cold jobs, in bytes.
-const COLD_LANE_MEMORY: u64 = 448;
 /// The total size of jobs at which a tick, a purge, a batch cancellation or the assignment of large jobs pauses until
 /// the next log entry, because the jobs may have to be read from the disk.
 pub(crate) const LOAD_BYTES_MAX: u64 = 8 << 20;
@@ -60,6 +58,8 @@ pub(crate) struct Cold {
     tenants: BTreeMap<TenantRef, ColdTenant>,
     /// The lanes that have cold jobs, by the number under which their entries are stored.
     lanes: BTreeMap<u64, LaneRef>,
+    /// The sum of [`ColdLane::memory`] over those lanes.
+    lane_memory: u64,
     /// The numbers of the lanes whose summaries the next checkpoint must write or delete.
     changed_lanes: BTreeSet<u64>,
     /// The position in the job table at which the search for jobs to evict continues.
@@ -103,9 +103,9 @@ impl Cold {
         self.tenants.contains_key(&tenant)
     }
 
-    /// Returns the memory of the summaries, in bytes.
+    /// Returns the memory that the lanes with cold jobs use or reserve, in bytes.
     pub(crate) fn memory(&self) -> u64 {
-        self.lanes.len() as u64 * COLD_LANE_MEMORY
+        self.lane_memory
     }
 
     /// Returns the approximate number of entries that the next checkpoint must write or delete.

@@ -66,8 +66,8 @@ impl Core {
             return 0;
         }
         let unpinned = self.backlog.size.total() - self.backlog.pinned - self.cold.totals.size.total();
-        let lanes = self.dispatch.lanes().len().saturating_sub(FEW_LANES);
-        unpinned.saturating_sub(self.backlog.lane_heads(self.live, lanes as u64))
+        let lanes = self.dispatch.lanes().len().saturating_sub(FEW_LANES) as u64;
+        unpinned.saturating_sub(self.backlog.lane_heads(self.live, lanes.min(self.live.available)))
     }
 
     /// Examines up to `max` jobs and evicts the suitable ones. Returns false once the eviction is complete. The caller

@@ -18,6 +18,9 @@ use crate::protocol::query::LiveCounts;
 use crate::step::Step;
 use crate::tenants::limit::JobLimits;
 
+/// The memory of the summary of a lane that has cold jobs, in bytes.
+const COLD_LANE_MEMORY: u64 = 448;
+
 /// The summary of all cold jobs.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Summary {
@@ -79,6 +82,21 @@ pub(crate) struct ColdLane {
     pub(crate) totals: ColdTotals,
     /// The available jobs of each priority.
     pub(crate) levels: [ColdList; 5],
+}
+
+impl ColdLane {
+    /// Returns the memory of this summary and, unless the lane has available jobs, a reserve for one average job. The
+    /// first job that becomes available must be resident, and it cannot be rejected at that time.
+    pub(super) fn memory(&self) -> u64 {
+        let ColdTotals { jobs, size, .. } = self.totals;
+        match jobs.total() {
+            0 => 0,
+            _ if jobs.available > 0 => COLD_LANE_MEMORY,
+            // Loading the only job frees the summary.
+            1 => size.total().max(COLD_LANE_MEMORY),
+            count => COLD_LANE_MEMORY + size.total() / count,
+        }
+    }
 }
 
 /// The stored form of a lane that has cold jobs.
@@ -150,6 +168,7 @@ impl Core {
             self.add_to_backlog(tenant, cold.totals.size);
             self.count_cold(tenant, cold.totals);
             self.cold.lanes.insert(cold.number, lane);
+            self.cold.lane_memory += cold.memory();
             self.restore_cold_lane(lane, cold);
         }
         self.cold.store = store;

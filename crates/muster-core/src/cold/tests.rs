@@ -312,6 +312,22 @@ fn jobs_with_their_own_limit_keys_count_towards_their_tenants_memory() {
 }
 
 #[test]
+fn scheduled_jobs_need_no_more_memory_when_they_become_first_in_their_lanes() {
+    for lanes in [100, 50] {
+        let scheduled = |id| JobSpec {
+            start: Start::After(60_000),
+            ..with_keys(job(id), &[&(id % lanes).to_string()])
+        };
+        let mut bed = harness_with((1..=100).map(scheduled));
+        let usage = |core: Core| (core.memory(), core.memory_of(TENANT));
+        let before = usage(evicted(&bed).core);
+        bed.tick();
+        assert_eq!(bed.state(100), Some(JobState::Available));
+        assert_eq!(usage(evicted(&bed).core), before, "{lanes} lanes");
+    }
+}
+
+#[test]
 fn explained_position_is_exact_or_marked_as_a_minimum() {
     let bed = harness_with((1..=10).map(job));
     let position = |id| {

@@ -69,10 +69,10 @@ pub(crate) struct BacklogUse {
 }
 
 impl BacklogUse {
-    /// Estimates the size of the jobs that stay resident because they are first in their lanes. It matters if there are
-    /// nearly as many lanes as jobs, for example with one limit key per job.
+    /// Estimates the size of the first jobs of `lanes` lanes, which stay resident once they are available. It matters if
+    /// there are nearly as many lanes as jobs, for example with one limit key per job.
     pub(crate) fn lane_heads(&self, jobs: LiveCounts, lanes: u64) -> u64 {
-        (self.size.total() - self.pinned) / jobs.total().max(1) * lanes.min(jobs.available)
+        (self.size.total() - self.pinned) / jobs.total().max(1) * lanes.min(jobs.total())
     }
 
     fn add(&mut self, job: &Job) {
