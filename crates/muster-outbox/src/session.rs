@@ -23,6 +23,8 @@ const BATCH_ROWS_MAX: i64 = 5_000;
 const BATCH_BYTES_MAX: i64 = 8 << 20;
 /// Maximum number of expired rows that one statement deletes from the table of already relayed outbox rows.
 const PURGE_ROWS_MAX: i64 = 10_000;
+/// How long the relay waits before it tries again to delete expired rows, after that statement has failed.
+const PURGE_PAUSE: Duration = Duration::from_mins(1);
 /// The interval at which the outbox relay queries its table, to update its metrics and to prove to PostgreSQL that it
 /// is alive.
 const HEARTBEAT: Duration = Duration::from_secs(1);
@@ -150,6 +152,7 @@ impl Session {
     pub(crate) async fn keep_alive(&self) -> Result<Infallible, Error> {
         let mut reported: Vec<String> = Vec::new();
         let mut first_oid: Option<u32> = None;
+        let mut next_purge = Instant::now();
         loop {
             let tables = row_security::check(&self.backend, &self.table, self.retention.is_some()).await?;
             for table in tables.iter().filter(|table| !reported.contains(*table)) {
@@ -167,9 +170,19 @@ impl Session {
                 return Err(Error::Unavailable("the outbox table has been replaced".to_owned()));
             }
             metrics::set_table(row.try_get(0)?, row.try_get::<_, i64>(1)? as f64);
-            if self.purge(PURGE_ROWS_MAX).await? < PURGE_ROWS_MAX {
-                tokio::time::sleep(HEARTBEAT).await;
+            if next_purge <= Instant::now() {
+                match self.purge(PURGE_ROWS_MAX).await {
+                    Ok(PURGE_ROWS_MAX..) => continue,
+                    Ok(_) => {}
+                    // New rows do not depend on the purge. If the session has failed, the next statement fails too.
+                    Err(error @ Error::Database(_)) => {
+                        tracing::warn!(%error, "could not delete the expired relayed rows; retrying in a minute");
+                        next_purge = Instant::now() + PURGE_PAUSE;
+                    }
+                    Err(error) => return Err(error),
+                }
             }
+            tokio::time::sleep(HEARTBEAT).await;
         }
     }
 

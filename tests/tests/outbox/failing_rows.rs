@@ -141,3 +141,25 @@ async fn a_relay_that_dies_while_it_isolates_a_row_leaves_the_batch_claimed() {
     let jobs = all_jobs(&outbox.cluster.client().await).await;
     assert_eq!(assert_ordered(&jobs), (1..=16).collect::<Vec<_>>());
 }
+
+#[tokio::test]
+async fn a_retained_row_that_cannot_be_deleted_does_not_stop_the_relay() {
+    let outbox = Outbox::start().await;
+    outbox
+        .sql(
+            "CREATE FUNCTION guard() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE EXCEPTION 'legal hold'; END $$;
+            CREATE TRIGGER guard BEFORE DELETE ON muster_outbox_relayed FOR EACH ROW EXECUTE FUNCTION guard()",
+        )
+        .await;
+    outbox.insert_ordered("default", 1, 1, 1).await;
+    let relay = outbox.relay_to(&outbox.postgres.url("postgres"), &["--retain", "1h"]);
+    outbox.relayed("true").await;
+    outbox
+        .sql("UPDATE muster_outbox_relayed SET relayed_at = now() - interval '2 hours'")
+        .await;
+    relay.logged("legal hold").await;
+
+    outbox.insert_ordered("default", 2, 10, 1).await;
+    outbox.relayed("true").await;
+    assert!(!relay.log().contains("the database"), "{}", relay.log());
+}
