@@ -98,8 +98,12 @@ impl ClaimTime {
         Self(Instant::now(), SystemTime::now())
     }
 
+    pub(crate) fn elapsed(self) -> Duration {
+        self.0.elapsed().max(self.1.elapsed().unwrap_or_default())
+    }
+
     pub(crate) fn has_expired(self) -> bool {
-        self.0.elapsed().max(self.1.elapsed().unwrap_or_default()) > CLAIM_LIFETIME
+        self.elapsed() > CLAIM_LIFETIME
     }
 }
 

@@ -13,6 +13,7 @@
 
 mod backend;
 mod batch;
+mod batch_limit;
 mod bisection;
 mod cluster;
 mod database;

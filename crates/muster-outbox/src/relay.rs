@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::batch::{Batch, Entry, Outcome};
+use crate::batch_limit::BatchLimit;
 use crate::cluster::Node;
 use crate::pauses::Pauses;
 use crate::send::send;
@@ -43,6 +44,7 @@ pub async fn run_relay(
     let mut relay = Relay {
         cluster,
         pauses: Pauses::default(),
+        limit: BatchLimit::default(),
         stop: stop.clone(),
         has_started: false,
         last_warning: None,
@@ -61,6 +63,7 @@ pub async fn run_relay(
 struct Relay {
     cluster: Cluster,
     pauses: Pauses,
+    limit: BatchLimit,
     stop: CancellationToken,
     /// True once the database settings are known to work.
     has_started: bool,
@@ -74,11 +77,12 @@ impl Relay {
             let result = async {
                 let session = Session::open(database, table, retention).await?;
                 // If the session fails, the lock is lost and the calls in flight are cancelled.
-                tokio::select! {
+                let served = tokio::select! {
                     result = self.serve(&session) => result,
                     Err(error) = session.keep_alive() => Err(error),
                     error = database.failed_over(session.server()) => Err(error),
-                }
+                };
+                served.inspect_err(|_| self.limit.record_failure())
             };
             match Box::pin(result).await {
                 Ok(()) => {}
@@ -152,7 +156,7 @@ impl Relay {
     async fn relay_to(&mut self, session: &Session, node: &Node) -> Result<(), Error> {
         while !self.stop.is_cancelled() && !node.has_failed() {
             let now = Instant::now();
-            let batch = session.claim(&self.pauses.tenants(now), None).await?;
+            let batch = session.claim(&self.pauses.tenants(now), None, self.limit).await?;
             self.has_started = true;
             if let Some(batch) = batch {
                 self.drain(session, node, batch).await?;
@@ -164,6 +168,9 @@ impl Relay {
                 () = sleep_until(self.pauses.next_end(now).map_or(poll, |end| end.min(poll))) => {}
                 () = self.stop.cancelled() => {}
             }
+        }
+        if node.has_failed() {
+            self.limit.record_failure();
         }
         Ok(())
     }
@@ -180,12 +187,12 @@ impl Relay {
             skipped.extend(held.iter().cloned());
             let database = async {
                 if let Some((batch, outcomes)) = previous.take() {
-                    self.pauses.record_blocked(session.settle(&batch, &outcomes).await?);
+                    self.settle(session, &batch, &outcomes).await?;
                 }
                 if batch.entries.len() < PREFETCH_ROWS {
                     return Ok(None);
                 }
-                session.claim(&skipped, Some(&batch)).await
+                session.claim(&skipped, Some(&batch), self.limit).await
             };
             let sends = batch
                 .by_tenant()
@@ -204,7 +211,7 @@ impl Relay {
                     previous = Some((std::mem::replace(&mut batch, next), outcomes));
                 }
                 unsent => {
-                    self.pauses.record_blocked(session.settle(&batch, &outcomes).await?);
+                    self.settle(session, &batch, &outcomes).await?;
                     if let Some(unsent) = unsent {
                         session.settle(&unsent, &[]).await?;
                     }
@@ -212,6 +219,13 @@ impl Relay {
                 }
             }
         }
+    }
+
+    /// Writes the outcomes of a batch that was sent to the table.
+    async fn settle(&mut self, session: &Session, batch: &Batch, outcomes: &[Outcome]) -> Result<(), Error> {
+        self.pauses.record_blocked(session.settle(batch, outcomes).await?);
+        self.limit.record_settled(batch.claimed_at.elapsed());
+        Ok(())
     }
 
     /// Logs a warning unless it repeats a recent one.

@@ -15,12 +15,11 @@ use uuid::Uuid;
 pub(crate) use self::settle::Blocked;
 use crate::backend::{Backend, Parameter};
 use crate::batch::{Batch, ClaimTime, ENCODING_INVALID, Entry, Failure, Texts};
+use crate::batch_limit::BatchLimit;
 use crate::bisection::Bisection;
 use crate::settings::Server;
 use crate::{Database, Error, Table, metrics, row_security};
 
-const BATCH_ROWS_MAX: i64 = 5_000;
-const BATCH_BYTES_MAX: i64 = 8 << 20;
 /// Maximum number of expired rows that one statement deletes from the table of already relayed outbox rows.
 const PURGE_ROWS_MAX: i64 = 10_000;
 /// How long the relay waits before it tries again to delete expired rows, after that statement has failed.
@@ -205,6 +204,7 @@ impl Session {
         &self,
         skipped_tenants: &[String],
         sending: Option<&Batch>,
+        limit: BatchLimit,
     ) -> Result<Option<Batch>, Error> {
         if sending.is_none() && self.needs_recovery.load(Ordering::Relaxed) {
             let next_recovery: Instant = *self.next_recovery.lock().await;
@@ -214,9 +214,9 @@ impl Session {
         }
         let sending = sending.map_or(&[][..], |batch| &batch.entries);
         let claimed_at = ClaimTime::now();
-        let (rows, texts) = match self.claim_rows(skipped_tenants, sending, true).await {
+        let (rows, texts) = match self.claim_rows(skipped_tenants, sending, limit, true).await {
             Err(error) if error.is_conversion_failure() => {
-                let rows = self.claim_rows(skipped_tenants, sending, false).await?;
+                let rows = self.claim_rows(skipped_tenants, sending, limit, false).await?;
                 let texts = self.read_texts(&rows).await?;
                 (rows, Some(texts))
             }
@@ -225,13 +225,19 @@ impl Session {
         Ok(Batch::decode(&rows, texts.as_ref(), claimed_at)?)
     }
 
-    async fn claim_rows(&self, skipped: &[String], sending: &[Entry], with_text: bool) -> Result<Vec<Row>, Error> {
+    async fn claim_rows(
+        &self,
+        skipped: &[String],
+        sending: &[Entry],
+        limit: BatchLimit,
+        with_text: bool,
+    ) -> Result<Vec<Row>, Error> {
         let (seqs, ids): (Vec<i64>, Vec<Uuid>) = sending.iter().map(|entry| (entry.seq, entry.id)).unzip();
         let parameters: [Parameter<'_>; 6] = [
             (&skipped, Type::TEXT_ARRAY),
             (&seqs, Type::INT8_ARRAY),
-            (&BATCH_ROWS_MAX, Type::INT8),
-            (&BATCH_BYTES_MAX, Type::INT8),
+            (&limit.rows(), Type::INT8),
+            (&limit.bytes(), Type::INT8),
             (&with_text, Type::BOOL),
             (&ids, Type::UUID_ARRAY),
         ];

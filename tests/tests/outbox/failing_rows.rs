@@ -163,3 +163,21 @@ async fn a_retained_row_that_cannot_be_deleted_does_not_stop_the_relay() {
     outbox.relayed("true").await;
     assert!(!relay.log().contains("the database"), "{}", relay.log());
 }
+
+#[tokio::test]
+async fn a_batch_that_times_out_is_repeated_with_fewer_rows() {
+    let outbox = Outbox::start().await;
+    // The trigger raises the error of `statement_timeout`, without the wait.
+    outbox
+        .sql(
+            "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$
+            BEGIN IF (SELECT count(*) FROM deleted) > 400 THEN RAISE query_canceled; END IF; RETURN NULL; END $$;
+            CREATE TRIGGER slow AFTER DELETE ON muster_outbox REFERENCING OLD TABLE AS deleted EXECUTE FUNCTION slow()",
+        )
+        .await;
+    outbox.insert_ordered("default", 1, 1_000, 2).await;
+    let _relay = outbox.relay();
+    outbox.relayed("true").await;
+    let jobs = all_jobs(&outbox.cluster.client().await).await;
+    assert_eq!(assert_ordered(&jobs), (1..=1_000).collect::<Vec<_>>());
+}
