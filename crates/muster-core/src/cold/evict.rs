@@ -53,14 +53,15 @@ impl Core {
         self.count_cold(tenant, totals);
         self.cold.changed_lanes.insert(lane);
         self.cold.evictions += 1;
+        let priorities = self.dispatch.lanes()[job.lane].priorities() | (1 << job.spec.priority as u8);
         if let Some(cold) = self.dispatch.cold_lane_mut(job.lane) {
-            self.cold.lane_memory -= cold.memory();
             cold.totals.add(totals);
-            self.cold.lane_memory += cold.memory();
+            cold.priorities |= priorities;
             if let Some(at) = entries.lane {
                 cold.levels[job.spec.priority as usize].insert(at);
             }
         }
+        self.recharge_cold_lane(job.lane);
         if let Some(at) = entries.order {
             self.change_order_summary(job.order, |list| list.insert(at));
             self.drop_order_if_idle(job.order);

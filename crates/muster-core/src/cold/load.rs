@@ -182,13 +182,12 @@ impl Core {
         self.cold.totals.subtract(totals);
         self.cold.changed_lanes.insert(lane_number);
         self.cold.loads += 1;
-        let cold_lane = self.dispatch.cold_lane_mut(lane);
-        if let Some(cold) = cold_lane {
-            self.cold.lane_memory -= cold.memory();
+        if let Some(cold) = self.dispatch.cold_lane_mut(lane) {
             cold.totals.subtract(totals);
-            self.cold.lane_memory += cold.memory();
             cold.levels[job.spec.priority as usize].len -= u64::from(entries.lane.is_some());
         }
+        self.recharge_cold_lane(lane);
+        let cold_lane = self.dispatch.cold_lane_mut(lane);
         if cold_lane.take_if(|cold| cold.totals.jobs.total() == 0).is_some() {
             self.cold.lanes.remove(&lane_number);
         }

@@ -82,20 +82,25 @@ pub(crate) struct ColdLane {
     pub(crate) totals: ColdTotals,
     /// The available jobs of each priority.
     pub(crate) levels: [ColdList; 5],
+    /// One bit for each priority that was present in the lane when one of its jobs was evicted.
+    pub(super) priorities: u8,
+    /// The memory with which the lane is counted in `Cold::lane_memory`.
+    #[serde(skip)]
+    pub(super) charged: u64,
 }
 
 impl ColdLane {
-    /// Returns the memory of this summary and, unless the lane has available jobs, a reserve for one average job. The
-    /// first job that becomes available must be resident, and it cannot be rejected at that time.
-    pub(super) fn memory(&self) -> u64 {
-        let ColdTotals { jobs, size, .. } = self.totals;
-        match jobs.total() {
-            0 => 0,
-            _ if jobs.available > 0 => COLD_LANE_MEMORY,
-            // Loading the only job frees the summary.
-            1 => size.total().max(COLD_LANE_MEMORY),
-            count => COLD_LANE_MEMORY + size.total() / count,
+    /// Returns the memory of this summary, and a reserve for the cold jobs that may become the first of their priority.
+    /// Those must be loaded when they become available, and cannot be rejected at that time.
+    pub(super) fn memory(&self, live_jobs: u32) -> u64 {
+        let (cold, size) = (self.totals.jobs.total(), self.totals.size.total());
+        let resident = u64::from(live_jobs).saturating_sub(cold);
+        let reserved = u64::from(self.priorities.count_ones()).saturating_sub(resident);
+        if reserved >= cold {
+            // Loading the last job frees the summary, which is no larger than a job.
+            return size;
         }
+        COLD_LANE_MEMORY + reserved * size / cold
     }
 }
 
@@ -168,12 +173,22 @@ impl Core {
             self.add_to_backlog(tenant, cold.totals.size);
             self.count_cold(tenant, cold.totals);
             self.cold.lanes.insert(cold.number, lane);
-            self.cold.lane_memory += cold.memory();
             self.restore_cold_lane(lane, cold);
+            self.recharge_cold_lane(lane);
         }
         self.cold.store = store;
         let orders: Vec<OrderRef> = self.orders.iter().map(|(order, _)| order).collect();
         orders.into_iter().try_for_each(|order| self.read_order_summary(order))
+    }
+
+    /// Updates the memory of a lane with cold jobs after its number of resident or cold jobs has changed.
+    pub(crate) fn recharge_cold_lane(&mut self, lane: LaneRef) {
+        let live_jobs = self.dispatch.lanes()[lane].jobs;
+        if let Some(cold) = self.dispatch.cold_lane_mut(lane) {
+            self.cold.lane_memory -= cold.charged;
+            cold.charged = cold.memory(live_jobs);
+            self.cold.lane_memory += cold.charged;
+        }
     }
 
     pub(super) fn count_cold(&mut self, tenant: TenantRef, totals: ColdTotals) {

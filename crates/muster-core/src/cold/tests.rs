@@ -313,17 +313,22 @@ fn jobs_with_their_own_limit_keys_count_towards_their_tenants_memory() {
 
 #[test]
 fn scheduled_jobs_need_no_more_memory_when_they_become_first_in_their_lanes() {
-    for lanes in [100, 50] {
-        let scheduled = |id| JobSpec {
-            start: Start::After(60_000),
-            ..with_keys(job(id), &[&(id % lanes).to_string()])
-        };
-        let mut bed = harness_with((1..=100).map(scheduled));
+    use Priority::{High, Low, Normal};
+    for priorities in [&[Normal][..], &[Normal, Normal], &[High, Normal, Low]] {
+        let scheduled = (1..).zip(priorities).map(|(id, priority)| {
+            let mut spec = job(id);
+            (spec.start, spec.priority) = (Start::After(id as u64 * 60_000), *priority);
+            spec.payload.data = vec![0; 4_000].into();
+            spec
+        });
+        let mut bed = harness_with(scheduled);
         let usage = |core: Core| (core.memory(), core.memory_of(TENANT));
         let before = usage(evicted(&bed).core);
-        bed.tick();
-        assert_eq!(bed.state(100), Some(JobState::Available));
-        assert_eq!(usage(evicted(&bed).core), before, "{lanes} lanes");
+        for id in 1..=priorities.len() {
+            bed.tick();
+            assert_eq!(bed.state(id as u128), Some(JobState::Available));
+            assert_eq!(usage(evicted(&bed).core), before, "job {id} of {priorities:?}");
+        }
     }
 }
 

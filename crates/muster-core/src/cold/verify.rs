@@ -180,7 +180,7 @@ impl Core {
         }
         same("cold jobs", self.cold.totals, totals)?;
         same("lanes with cold jobs", &self.cold.lanes, &lanes)?;
-        let memory = self.dispatch.cold_lanes().map(|(.., cold)| cold.memory());
+        let memory = self.dispatch.cold_lanes().map(|(_, lane, cold)| cold.memory(lane.jobs));
         same("memory of lanes with cold jobs", self.cold.lane_memory, memory.sum())?;
         let stored = self.cold.tenants.iter().map(|(tenant, cold)| (*tenant, cold.jobs));
         same("cold jobs of tenants", stored.collect(), tenants)?;

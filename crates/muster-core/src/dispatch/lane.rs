@@ -150,6 +150,11 @@ impl Lane {
             .unwrap_or_default()
     }
 
+    /// Returns one bit for each priority of which the lane has had a resident available job.
+    pub(crate) fn priorities(&self) -> u8 {
+        self.levels.iter().map(|(priority, _)| 1 << *priority as u8).sum()
+    }
+
     /// Returns the first available job of a priority.
     pub(crate) fn first_of(&self, priority: Priority) -> Option<FifoKey> {
         self.level(priority)?.first()

@@ -197,6 +197,7 @@ impl Core {
     /// Increments the lane's count of live jobs.
     pub(crate) fn hold_lane(&mut self, number: LaneRef) {
         self.dispatch.lanes[number].jobs += 1;
+        self.recharge_cold_lane(number);
     }
 
     /// Decrements the lane's count of live jobs. At zero, removes the lane, along with its queue and limiters if they
@@ -205,6 +206,7 @@ impl Core {
         let lane = &mut self.dispatch.lanes[number];
         lane.jobs -= 1;
         if lane.jobs > 0 {
+            self.recharge_cold_lane(number);
             return;
         }
         self.unlink_lane(number);
