@@ -221,7 +221,7 @@ impl Relay {
         }
     }
 
-    /// Writes the outcomes of a batch that was sent to the table.
+    /// Records a batch's outcomes in the table, and adapts the batch size.
     async fn settle(&mut self, session: &Session, batch: &Batch, outcomes: &[Outcome]) -> Result<(), Error> {
         self.pauses.record_blocked(session.settle(batch, outcomes).await?);
         self.limit.record_settled(batch.claimed_at.elapsed());

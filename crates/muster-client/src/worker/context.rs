@@ -341,7 +341,7 @@ impl Context {
     /// checkpoint instead of a larger one.
     ///
     /// Fails if the handler has listened for a signal since it called [`Context::last_checkpoint`], because every run
-    /// receives the signals from the first one.
+    /// must receive all earlier signals again.
     pub fn checkpoint(&self, state: impl Into<Bytes>) -> Result<(), JobError> {
         let state = state.into();
         notes::check_checkpoint(state.len())?;

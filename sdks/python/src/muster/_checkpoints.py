@@ -26,5 +26,5 @@ class CheckpointGuard:
             return None
         return StepNotKept(
             "on_success was called between resume and checkpoint, so suspending the job could lose that follow-up "
-            "job; call on_success after the last checkpoint, or use start"
+            "job; call it outside the code that the checkpoint skips, or use start"
         )

@@ -38,7 +38,7 @@ impl CheckpointGuard {
 
     pub(super) fn suspension_error(&self) -> Option<JobError> {
         let message = "`enqueue_on_success` was called between `last_checkpoint` and `checkpoint`, so suspending the \
-            job could lose that follow-up job; call `enqueue_on_success` after the last checkpoint, or use `start`";
+            job could lose that follow-up job; call it outside the code that the checkpoint skips, or use `start`";
         self.skips_follow_up
             .then(|| JobError::permanent(message).with_class("CannotSuspend"))
     }

@@ -30,7 +30,7 @@ export class CheckpointGuard {
     if (!this.#skipsFollowUp) return undefined;
     const message =
       "onSuccess was called between resume and checkpoint, so suspending the job could lose that follow-up job; " +
-      "call onSuccess after the last checkpoint, or use start";
+      "call it outside the code that the checkpoint skips, or use start";
     return workerError(Permanent, "ChildRefused", message);
   }
 }
