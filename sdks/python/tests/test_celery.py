@@ -111,6 +111,29 @@ def test_chain_group_chord_and_replace(site):
     assert GroupResult.restore(grouped.id, app=site.app) is None
 
 
+def test_chord_finishes_although_its_header_ignores_results(site):
+    def ignoring(task, *arguments):
+        return task.s(*arguments).set(ignore_result=True)
+
+    assert chord([ignoring(site.add, 1, 2), site.add.s(3, 4)], site.total.s())().get(**WAIT) == 10
+    for failing in (
+        ignoring(site.decline),
+        ignoring(site.decline) | site.add.s(1),
+        ignoring(site.add, 1, 2).set(expires=-1),
+    ):
+        joined = chord([site.add.s(1, 2), failing], site.total.s())()
+        assert isinstance(joined.get(propagate=False, **WAIT), ChordError)
+
+
+def test_chord_polls_in_the_queue_of_the_first_task_of_its_body(cluster):
+    cluster.cli("tenant", "create", "routed")
+    site = Site(cluster.directory, address=cluster.address, tenant="routed")
+    site.app.conf.task_routes = {"numbers:total": {"queue": "mail"}}
+    for body in (site.total.s() | site.add.s(1), group(site.total.s() | site.add.s(1), site.total.s())):
+        chord([site.add.s(1, 2), site.add.s(3, 4)], body)()
+    assert [job.queue for job in site.client.list_jobs(kind="celery.chord_unlock")] == ["mail", "mail"]
+
+
 def test_failure_reaches_tasks_that_were_never_sent(site):
     chained = (site.decline.s() | site.add.s(1))()
     joined = chord([site.add.s(1, 2), site.decline.s()], site.total.s())()

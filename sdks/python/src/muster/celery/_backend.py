@@ -29,6 +29,7 @@ from .._ops import run
 from .._proto import jobs_pb2, workers_pb2
 from . import _records
 from ._attempts import attempt_of, current_request, has_lost_lease
+from ._chord_polls import routed_like_first_task, storing_for_chord
 from ._config import Config
 from ._errors import TransientError, explain
 from ._message import VERSION
@@ -76,7 +77,7 @@ class Backend(BaseBackend):
         self, task_id: str, result: Any, request: Any = None, store_result: bool = True, state: str = states.SUCCESS
     ) -> None:
         # Unlike `update_state(state=SUCCESS)`, this call means that the task has returned.
-        if store_result and not getattr(request, "ignore_result", False):
+        if (store_result and not getattr(request, "ignore_result", False)) or getattr(request, "chord", None):
             attempt = attempt_of(request)
             own = attempt if attempt and request.id == task_id else None
             self.store_result(task_id, result, state, request=request, attempt=own)
@@ -86,7 +87,13 @@ class Backend(BaseBackend):
         if has_lost_lease(self._connection):
             log.warning("The running task lost its lease, so the failure of task %s is discarded", task_id)
         else:
-            super().mark_as_failure(task_id, *arguments, **options)
+            super().mark_as_failure(task_id, *arguments, **storing_for_chord(options))
+
+    def mark_as_revoked(self, task_id: str, *arguments: Any, **options: Any) -> None:
+        super().mark_as_revoked(task_id, *arguments, **storing_for_chord(options))
+
+    def fallback_chord_unlock(self, header_result: Any, body: Any, *arguments: Any, **options: Any) -> None:
+        super().fallback_chord_unlock(header_result, routed_like_first_task(self.app, body), *arguments, **options)
 
     def wait_for(
         self,

@@ -1,0 +1,32 @@
+"""Lets `celery.chord_unlock`, the task that polls a chord's header, reach a worker and see every outcome."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+from celery import Signature
+
+
+def storing_for_chord(options: dict[str, Any]) -> dict[str, Any]:
+    """Overrides `ignore_result` for the failure of a task if a chord waits for it or for a later step of its chain."""
+    request = options.get("request")
+    steps = getattr(request, "chain", None) or ()
+    is_awaited = getattr(request, "chord", None) or any(step["options"].get("chord") for step in steps)
+    return {**options, "store_result": True} if is_awaited else options
+
+
+def routed_like_first_task(app: Any, body: Any) -> Any:
+    """Returns a body from which Celery derives a queue with workers. It would use the default for a chain or group."""
+    first = body
+    while isinstance(first, Signature) and first.subtask_type in ("chain", "group", "chord"):
+        tasks = first.tasks
+        first = tasks if isinstance(tasks, Signature) else next(iter(tasks), None)
+    if first is body or not isinstance(first, Signature):
+        return body
+    queue = first.options.get("queue") or getattr(app.tasks.get(first.task), "queue", None)
+    queue = queue or app.amqp.router.route({}, first.task, first.args, first.kwargs)["queue"].name
+    # Unlike an option, this attribute is not serialised, so it does not change the routes of the body's tasks.
+    routed = Signature(dict(body), app=app)
+    routed.type = SimpleNamespace(queue=queue, priority=body.type.priority)
+    return routed
