@@ -129,8 +129,8 @@ function onUnhandledHangup(listener: () => void): void {
 
 /** Returns the exit status. */
 async function work({ path, options, limits, reload, inProcess }: Command): Promise<number> {
-  // The terminal may have been closed. Failing to log must not interrupt the jobs.
-  process.stderr.on("error", () => {});
+  // The terminal or the process manager may be gone. Failing to log must not interrupt the jobs.
+  for (const output of [process.stdout, process.stderr]) output.on("error", () => {});
   const supervisor = process.env[CHILD_VARIABLE];
   if (supervisor) {
     delete process.env[CHILD_VARIABLE];

@@ -115,6 +115,15 @@ describe("supervisor", { concurrency: 4 }, () => {
     });
   }
 
+  test("a handler that logs does not crash when the standard output is closed", async (t) => {
+    const child = work(t, "unread");
+    child.stdout.destroy();
+    for (let run = 0; run < 3; run++) {
+      const job = await enqueue("unread", "hold", cluster.directory);
+      assert.deepEqual(ends(await job.wait(WAIT)), ["succeeded"]);
+    }
+  });
+
   test("SIGHUP is left to an application that listens for it", async (t) => {
     const child = work(t, "listener", { HANGUP: "1" });
     const pid = await result("listener", "pid");
