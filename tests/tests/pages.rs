@@ -12,15 +12,15 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// Collects all files under a directory, as paths relative to the repository's root. Skips build output and installed
-/// packages.
+/// Collects all files under a directory, as paths relative to the repository's root. Skips build output, installed
+/// packages and the fuzzer's inputs.
 fn files(folder: &str, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(root().join(folder)).unwrap() {
         let entry = entry.unwrap();
         let path = Path::new(folder).join(entry.file_name());
         if !entry.file_type().unwrap().is_dir() {
             found.push(path);
-        } else if entry.file_name() != "target" && entry.file_name() != "node_modules" {
+        } else if entry.file_name() != "target" && entry.file_name() != "node_modules" && !path.ends_with("fuzz/work") {
             files(path.to_str().unwrap(), found);
         }
     }
