@@ -11,7 +11,8 @@ pub(crate) const FEW_FILES: usize = 64;
 ///
 /// Automatic recovery is disabled. By default, RocksDB retries a failed write or sync in the background indefinitely,
 /// but the operating system may have dropped the unwritten data and report success on the retry. A failure is therefore
-/// final, and the next start checks what is on disk.
+/// final, and the next start checks what is on disk. This option does not cover a full disk, after which RocksDB writes
+/// new files.
 ///
 /// Flushes and compactions may use half of the cores, with a minimum of two threads and a maximum of eight.
 ///

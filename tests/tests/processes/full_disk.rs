@@ -208,7 +208,7 @@ async fn flush_succeeds_after_a_compaction_ran_out_of_space() {
 }
 
 #[test]
-fn flush_that_runs_out_of_space_is_fatal() {
+fn flush_is_fatal_if_the_disk_stays_full() {
     let dir = tempfile::tempdir().unwrap();
     let (_disk, store) = store_on_full_disk(dir.path());
     let error = store.state().flush().unwrap_err();

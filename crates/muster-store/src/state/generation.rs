@@ -26,10 +26,9 @@ pub(crate) const POINTER: &str = "state.current";
 /// The prefix of the state databases' directory names, which is followed by a number that distinguishes successive
 /// databases.
 const PREFIX: &str = "state-";
-/// How long a flush waits for RocksDB to clear the error of a compaction that ran out of space. RocksDB checks for free
-/// space every five seconds.
-const COMPACTION_RECOVERY_TIMEOUT: Duration = Duration::from_secs(12);
-const COMPACTION_RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a flush waits for RocksDB to recover from a full disk. RocksDB checks for free space every five seconds.
+const SPACE_RECOVERY_TIMEOUT: Duration = Duration::from_secs(12);
+const SPACE_RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A database in which column families can be created while it is shared.
 pub(super) type Db = DBWithThreadMode<MultiThreaded>;
@@ -304,21 +303,28 @@ impl Generation {
         let families: Vec<_> = families.iter().collect();
         failpoint!("state.flush.before", Error::injected);
         let time = self.time()?;
-        let deadline = Instant::now() + COMPACTION_RECOVERY_TIMEOUT;
-        while let Err(error) = self.db.flush_cfs_opt(&families, &FlushOptions::default()) {
-            if !self.is_compaction_out_of_space(&error) || Instant::now() >= deadline {
-                return Err(Error::database("flushing the state")(error));
-            }
-            std::thread::sleep(COMPACTION_RECOVERY_POLL_INTERVAL);
-        }
+        self.outlast_full_disk(|| {
+            let flushed = self.db.flush_cfs_opt(&families, &FlushOptions::default());
+            flushed.map_err(Error::database("flushing the state"))
+        })?;
         self.flushed_time.store(time, Ordering::Relaxed);
         Ok(())
     }
 
-    /// Returns whether a flush only reported the error of an earlier compaction that ran out of space. Such a compaction
-    /// loses no data. The database still accepts writes after it, but not after a flush that has itself failed.
-    fn is_compaction_out_of_space(&self, error: &rocksdb::Error) -> bool {
-        error.as_ref().contains("No space left on device") && self.db.write_without_wal(WriteBatch::default()).is_ok()
+    /// Repeats an operation once RocksDB has recovered from a full disk. After a compaction has run out of space, a flush
+    /// fails even if space has been freed since. The recovery is safe because it writes the memtables to new files.
+    pub fn outlast_full_disk<T>(&self, operation: impl Fn() -> Result<T>) -> Result<T> {
+        let is_out_of_space = |error: &Error| error.to_string().contains("No space left on device");
+        let mut result = operation();
+        let deadline = Instant::now() + SPACE_RECOVERY_TIMEOUT;
+        while result.as_ref().is_err_and(is_out_of_space) && Instant::now() < deadline {
+            std::thread::sleep(SPACE_RECOVERY_POLL_INTERVAL);
+            // The database rejects writes until it has recovered.
+            if self.db.write_without_wal(WriteBatch::default()).is_ok() {
+                result = operation();
+            }
+        }
+        result
     }
 }
 

@@ -461,7 +461,10 @@ impl StateStore {
         let durable = self.durable_applied().map_or(0, |applied| applied.index);
         let begun = Instant::now();
         while begun.elapsed() < PURGE_TIME && self.purge(durable)? {}
-        self.shared.alarm.write(history::sweep(&self.state(), durable))
+        // Unlike other writes, a sweep can run while a flush waits for disk space.
+        let state = self.state();
+        let swept = state.outlast_full_disk(|| history::sweep(&state, durable));
+        self.shared.alarm.write(swept)
     }
 
     /// Deletes from disk the next batch of finished jobs that the oldest pending purge covers. Returns `false` if no
