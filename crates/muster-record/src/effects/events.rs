@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use muster_core::{AttemptEnd, Core, Event, JobRow, JobState, Origin, TickOutcome, Ticked};
+use muster_core::{AttemptEnd, Core, DEBUG_KEY, Event, JobRow, JobState, Origin, TickOutcome, Ticked};
 
 use crate::{Effect, How, Id, StepRecord, batches_and_events, rollouts_and_alerts};
 
@@ -114,7 +114,7 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
                 due: available_at,
                 expires_at,
                 started,
-                bytes: row.map_or(0, |row| row.spec.bytes()),
+                bytes: row.map_or(0, |row| bytes_without_debug_mark(&row)),
             });
             effects.extend(deadline);
             if state != previous {
@@ -183,6 +183,17 @@ fn ticked_effects(effects: &mut Vec<Effect>, core: &Core, ticked: &Ticked) {
             _ => Id::default(),
         },
     });
+}
+
+/// Returns a job's quota size without its debug mark. Rows are read after the whole log entry, so the mark may have been
+/// added after other jobs of that entry were admitted.
+fn bytes_without_debug_mark(row: &JobRow) -> u64 {
+    let mark = if row.spec.is_debug() {
+        DEBUG_KEY.len() + "true".len()
+    } else {
+        0
+    };
+    row.spec.bytes() - mark as u64
 }
 
 #[cfg(test)]
