@@ -269,7 +269,7 @@ impl Injector {
     pub(crate) fn check_logs_for_panics(&self) {
         for id in self.staying() {
             let log = self.cluster().log(id);
-            if let Some(line) = log.lines().find(|line| line.contains("panicked at")) {
+            if let Some(line) = unexpected_panic(&log) {
                 self.world
                     .complaints
                     .add(format!("node {id}: {line}; see node-{id}.log"));
@@ -290,5 +290,25 @@ impl Injector {
                 ));
             }
         }
+    }
+}
+
+/// Returns the first panic in a node's log, except the one that stops a node whose disk fails during a cold read.
+fn unexpected_panic(log: &str) -> Option<&str> {
+    let is_disk_failure =
+        |text: &str| text.starts_with("could not read the cold jobs") && text.ends_with("Input/output error");
+    let mut lines = log.lines().zip(log.lines().skip(1).chain([""]));
+    lines.find_map(|(line, message)| (line.contains("panicked at") && !is_disk_failure(message)).then_some(line))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_panic_of_a_cold_read_from_a_failed_disk_is_expected() {
+        let log = |cause| format!("panicked at a\ncould not read the cold jobs: {cause}\npanicked at b");
+        assert_eq!(unexpected_panic(&log("Input/output error")), Some("panicked at b"));
+        assert_eq!(unexpected_panic(&log("a record is missing")), Some("panicked at a"));
     }
 }
