@@ -293,7 +293,7 @@ impl Injector {
     }
 }
 
-/// Returns the first panic in a node's log, except the one that stops a node whose disk fails during a cold read.
+/// Returns the first panic in a node's log. Ignores the intended panic of a node whose disk fails during a cold read.
 fn unexpected_panic(log: &str) -> Option<&str> {
     let is_disk_failure =
         |text: &str| text.starts_with("could not read the cold jobs") && text.ends_with("Input/output error");
