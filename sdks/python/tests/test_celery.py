@@ -134,6 +134,14 @@ def test_chord_polls_in_the_queue_of_the_first_task_of_its_body(cluster):
     assert [job.queue for job in site.client.list_jobs(kind="celery.chord_unlock")] == ["mail", "mail"]
 
 
+def test_chord_polls_in_the_default_queue_if_the_route_of_its_body_has_no_queue(cluster):
+    cluster.cli("tenant", "create", "topics")
+    site = Site(cluster.directory, address=cluster.address, tenant="topics")
+    site.app.conf.task_routes = {"numbers:total": {"exchange": "topics", "routing_key": "mail.total"}}
+    chord([site.add.s(1, 2), site.add.s(3, 4)], site.total.s() | site.add.s(1))()
+    assert [job.queue for job in site.client.list_jobs(kind="celery.chord_unlock")] == ["celery"]
+
+
 def test_failure_reaches_tasks_that_were_never_sent(site):
     chained = (site.decline.s() | site.add.s(1))()
     joined = chord([site.add.s(1, 2), site.decline.s()], site.total.s())()

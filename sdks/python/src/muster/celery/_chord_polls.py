@@ -25,7 +25,9 @@ def routed_like_first_task(app: Any, body: Any) -> Any:
     if first is body or not isinstance(first, Signature):
         return body
     queue = first.options.get("queue") or getattr(app.tasks.get(first.task), "queue", None)
-    queue = queue or app.amqp.router.route({}, first.task, first.args, first.kwargs)["queue"].name
+    # A route may name only an exchange, in which case Celery chooses the queue.
+    route = app.amqp.router.route({}, first.task, first.args, first.kwargs)
+    queue = queue or getattr(route.get("queue"), "name", None)
     # Unlike an option, this attribute is not serialised, so it does not change the routes of the body's tasks.
     routed = Signature(dict(body), app=app)
     routed.type = SimpleNamespace(queue=queue, priority=body.type.priority)
