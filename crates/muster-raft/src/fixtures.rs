@@ -200,6 +200,7 @@ fn peer_messages_match_fixtures() {
             next_node: 4,
             witnessed_vote: vote,
             witnessed_log: Some(log_id),
+            leader_peer: String::new(),
         },
     );
     message(

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use muster_core::NodeId;
 use muster_failpoint::failpoint;
 use muster_proto::peer as wire;
@@ -25,7 +26,7 @@ use crate::environment::connect;
 use crate::error::Error;
 use crate::membership;
 use crate::options::RaftOptions;
-use crate::peer::{Channels, Lane};
+use crate::peer::{Channels, Lane, hello};
 use crate::types::{LogId, OpenRaft, TypeConfig, Vote};
 
 /// The timeout of one request that asks a peer for the leader's last log entry.
@@ -68,7 +69,8 @@ async fn request_log_end(channels: &Channels, node: NodeId) -> Result<LogId, Str
 /// preserved if too many nodes are corrupt.
 ///
 /// `reason` describes the corruption. `noted` holds the members' last saved addresses
-/// ([`muster_store::DamagedStore::members`]), which are queried in addition to the configured ones.
+/// ([`muster_store::DamagedStore::members`]), which are queried in addition to the configured ones. The leader does
+/// not have to be one of these nodes, if one of them knows it.
 pub async fn wait_for_leader(
     options: &RaftOptions,
     cluster: u128,
@@ -84,12 +86,21 @@ pub async fn wait_for_leader(
             reason: reason.to_owned(),
         });
     }
+    let by_reported_address = Channels::new(options, connect(options.tls.clone()));
+    by_reported_address.bind(cluster);
     let mut logged_at: Option<Instant> = None;
     loop {
         let asked = others.iter().map(|other| request_log_end(&other.channels, other.node));
-        let responses = futures::future::join_all(asked).await;
+        let (responses, reported) = tokio::join!(join_all(asked), reported_leaders(&others, node, cluster));
         if let Some((leader, _)) = others.iter().zip(&responses).find(|(_, response)| response.is_ok()) {
             return Ok(leader.node);
+        }
+        // A report may be out of date, so the leader must confirm it.
+        by_reported_address.set_members(reported.clone());
+        for leader in reported.into_keys() {
+            if request_log_end(&by_reported_address, leader).await.is_ok() {
+                return Ok(leader);
+            }
         }
         if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             logged_at = Some(Instant::now());
@@ -108,6 +119,18 @@ pub async fn wait_for_leader(
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
+}
+
+/// Returns the ids and addresses of the nodes, other than `own`, that the peers in `cluster` consider the leader.
+async fn reported_leaders(others: &[Other], own: NodeId, cluster: u128) -> BTreeMap<NodeId, String> {
+    let responses = join_all(others.iter().map(|other| hello(&other.channels, own, other.node))).await;
+    responses
+        .into_iter()
+        .filter_map(|response| response.ok().flatten())
+        .filter(|response| response.cluster == Some(cluster))
+        .filter_map(|response| response.leader)
+        .filter(|(leader, _)| *leader != own)
+        .collect()
 }
 
 /// A peer that a corrupt node queries in order to find the leader.

@@ -24,6 +24,8 @@ pub(crate) struct Hello {
     pub(crate) initialised: bool,
     pub(crate) members: Vec<NodeId>,
     pub(crate) configured: Vec<NodeId>,
+    /// The id and peer address of the leader, if the peer reports both.
+    pub(crate) leader: Option<(NodeId, String)>,
     /// The calling node's membership status according to the peer, or `None` if the peer is still starting and cannot
     /// report it.
     pub(crate) standing: Option<MemberStatus>,
@@ -110,6 +112,7 @@ pub(crate) async fn hello(channels: &Channels, from: NodeId, to: NodeId) -> Resu
         initialised: reply.initialised,
         members: reply.members,
         configured: reply.configured,
+        leader: (!reply.leader_peer.is_empty()).then_some((reply.leader, reply.leader_peer)),
         standing: reply.standing.map(MemberStatus::read),
         next_node: reply.next_node,
         witness: SeenPosition::from_wire(reply.witnessed_vote, reply.witnessed_log),

@@ -299,6 +299,7 @@ impl Peer for PeerServer {
                 .last
                 .map(|last| convert::log_id_out(convert::log_id(last))),
             leader: 0,
+            leader_peer: String::new(),
             standing: None,
             next_node: 0,
             witnessed_vote: None,
@@ -316,6 +317,9 @@ impl Peer for PeerServer {
                 CurrentLeader::Me { .. } => self.node,
                 CurrentLeader::Other { node, .. } => node,
             };
+            if let Some(address) = membership.membership().get_node(&reply.leader) {
+                reply.leader_peer.clone_from(&address.peer);
+            }
             let state = lock_yielding(&running.membership.state).await;
             reply.standing = Some(MemberStatus::out(&state.core, request.from));
             reply.next_node = state.core.next_node_id();

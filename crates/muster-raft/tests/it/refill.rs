@@ -129,6 +129,30 @@ async fn corrupt_node_with_outdated_configuration_finds_members() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn corrupt_node_that_knows_only_a_follower_is_refilled() {
+    let mut cluster = Cluster::started(3).await;
+    let victim = cluster.follower().await;
+    let dir = cluster.data_dir(victim);
+    eventually("the members are saved", || dir.join("members.json").exists()).await;
+    cluster.stop(victim).await;
+    damage(&dir);
+    // A new node does not have this file until it has received a membership.
+    std::fs::remove_file(dir.join("members.json")).unwrap();
+    let leader = cluster.leader().await;
+    let mut options = cluster.options(victim);
+    options.members.retain(|member| member.id != leader);
+
+    let held = DamagedStore::open(StoreOptions::new(&dir)).unwrap();
+    let waiting = wait_for_leader(&options, held.identity().cluster, held.members(), "a test");
+    let found = tokio::time::timeout(Duration::from_secs(20), waiting).await;
+    assert_eq!(found.expect("the leader is found").unwrap(), cluster.leader().await);
+    let node = start_store(options, cluster.listener(victim), held.empty().unwrap()).await;
+    cluster.nodes.insert(victim, node.unwrap());
+    complete(&cluster.nodes[&victim]).await;
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refill_after_purge_uses_snapshot() {
     let mut cluster = Cluster::started(3).await;
     let leader = cluster.leader().await;
