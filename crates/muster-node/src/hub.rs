@@ -323,7 +323,8 @@ impl ApplySink for NodeHub {
     }
 
     fn vouched(&self, _from: NodeId, sessions: &[SessionId]) {
-        self.scheduler.cast(SchedulerMsg::Vouched(sessions.to_vec()));
+        self.signals.renew(sessions);
+        self.scheduler.cast(SchedulerMsg::Wake);
     }
 }
 

@@ -80,9 +80,9 @@ impl Roster {
         }
     }
 
-    pub(crate) fn mark_renewed(&mut self, sessions: &[SessionId], now: Instant) {
+    pub(crate) fn mark_renewed(&mut self, sessions: impl IntoIterator<Item = SessionId>, now: Instant) {
         for session in sessions {
-            if let Some(entry) = self.entries.get_mut(session) {
+            if let Some(entry) = self.entries.get_mut(&session) {
                 entry.deadline = now + entry.ttl;
                 entry.renewed = true;
             }
@@ -152,7 +152,7 @@ mod tests {
     fn silent_session_is_lost_exactly_at_its_ttl() {
         let start = Instant::now();
         let mut roster = Roster::begin(&[known(1, 500), known(2, 500)], start);
-        roster.mark_renewed(&[SessionId(2)], after(start, 4_000));
+        roster.mark_renewed([SessionId(2)], after(start, 4_000));
         assert!(roster.lost(after(start, TTL - 1)).is_empty());
         assert_eq!(roster.lost(after(start, TTL)), [SessionId(1)]);
         assert!(
@@ -179,7 +179,7 @@ mod tests {
     fn renewal_is_recorded_once_per_third_of_ttl() {
         let start = Instant::now();
         let mut roster = Roster::begin(&[known(1, 500), known(2, 500)], start);
-        roster.mark_renewed(&[SessionId(1)], after(start, 100));
+        roster.mark_renewed([SessionId(1)], after(start, 100));
         assert!(roster.record(after(start, 2_999)).is_empty());
         assert_eq!(roster.next_wake(), Some(after(start, 3_000)));
         assert_eq!(roster.record(after(start, 3_000)), [SessionId(1)]);
@@ -192,7 +192,7 @@ mod tests {
         let mut roster = Roster::begin(&[known(1, 500)], start);
         roster.refresh(&[known(2, 600)], after(start, 1_000));
         assert_eq!(roster.next_wake(), Some(after(start, 1_000 + TTL)));
-        roster.mark_renewed(&[SessionId(1)], after(start, 2_000));
+        roster.mark_renewed([SessionId(1)], after(start, 2_000));
         assert_eq!(roster.lost(after(start, 1_000 + TTL)), [SessionId(2)]);
     }
 }

@@ -44,10 +44,8 @@ pub(crate) const DECISION_TIMEOUT: Duration = Duration::from_millis(800);
 #[derive(Debug)]
 pub(crate) enum SchedulerMsg {
     /// The scheduler must check for due work, because its timer has fired, a timer is due earlier than before, or the
-    /// worker sessions have changed.
+    /// worker sessions have changed or been renewed.
     Wake,
-    /// A node has confirmed that the workers of these sessions are still alive, which renews the sessions.
-    Vouched(Vec<SessionId>),
     /// This node's Raft role may have changed.
     Role,
     /// A proposal to fire due timers and schedules, or to extend leases, has completed. `period` is the leadership
@@ -125,13 +123,14 @@ impl Actor for Scheduler {
         state: &mut SchedulerState,
     ) -> Result<(), ActorProcessingErr> {
         let now = Instant::now();
+        let renewed = state.context.hub.signals.take_renewed();
         state.sync_with_role(now);
         let Some(leader) = &mut state.leader else {
             return Ok(());
         };
+        leader.roster.mark_renewed(renewed, now);
         match message {
             SchedulerMsg::Wake | SchedulerMsg::Role => {}
-            SchedulerMsg::Vouched(sessions) => leader.roster.mark_renewed(&sessions, now),
             SchedulerMsg::Ticked { period, done } => {
                 if period == leader.period {
                     leader.extend_leases &= !done;

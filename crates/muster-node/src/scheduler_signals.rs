@@ -1,13 +1,15 @@
 //! Shared values through which the apply path notifies the scheduler without sending a message per entry.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use muster_core::Timestamp;
+use muster_core::{SessionId, Timestamp};
+use parking_lot::Mutex;
 
 /// The timestamp value that means that no timer is pending.
 const NEVER: u64 = u64::MAX;
 
-/// Atomic values through which the state machine passes its time, its next due timer and session changes to the
+/// Shared values through which the state machine passes its time, its next due timer and session changes to the
 /// leader's scheduler. Written for each applied entry, and read by the scheduler when it wakes.
 #[derive(Debug)]
 pub(crate) struct SchedulerSignals {
@@ -16,6 +18,9 @@ pub(crate) struct SchedulerSignals {
     /// The due time that the scheduler's timer is set to. Only an earlier due time requires a wake-up.
     armed: AtomicU64,
     roster_changed: AtomicBool,
+    /// The worker sessions that were renewed since the scheduler last woke. If each renewal were a message, a delayed
+    /// scheduler would expire the sessions whose renewals are still in its mailbox.
+    renewed: Mutex<BTreeSet<SessionId>>,
     /// True while this node's scheduler is active as the leader.
     leads: AtomicBool,
 }
@@ -27,6 +32,7 @@ impl Default for SchedulerSignals {
             next_due: AtomicU64::new(NEVER),
             armed: AtomicU64::new(NEVER),
             roster_changed: AtomicBool::new(false),
+            renewed: Mutex::default(),
             leads: AtomicBool::new(false),
         }
     }
@@ -82,6 +88,14 @@ impl SchedulerSignals {
                 return (next_due != NEVER).then_some(next_due);
             }
         }
+    }
+
+    pub(crate) fn renew(&self, sessions: &[SessionId]) {
+        self.renewed.lock().extend(sessions);
+    }
+
+    pub(crate) fn take_renewed(&self) -> BTreeSet<SessionId> {
+        std::mem::take(&mut self.renewed.lock())
     }
 
     pub(crate) fn roster_changed(&self) -> bool {

@@ -31,7 +31,7 @@ use crate::status::leadership::CurrentLeader;
 use crate::status::level::{MemberLevel, member_levels};
 use crate::status::role::{RaftStatus, Role};
 use crate::status::silence::{answered, without_majority};
-use crate::storage::{PinnedState, StateUser};
+use crate::storage::{PinnedState, StateUser, lock_in_place};
 use crate::time::clock::ClockStatus;
 use crate::types::LogId;
 
@@ -216,7 +216,7 @@ impl Raft {
     }
 
     fn read_state<R>(&self, f: impl FnOnce(&crate::storage::AppliedState) -> R) -> R {
-        let state = self.0.parts.state.lock();
+        let state = lock_in_place(&self.0.parts.state);
         let since = Instant::now();
         let found = f(&state);
         drop(state);

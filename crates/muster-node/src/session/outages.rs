@@ -1,10 +1,12 @@
-//! Records the periods in which this node could not serve its workers, because its process was paused or it had no leader.
+//! Records the periods in which this node could not serve its workers, because its process was paused, its state was
+//! locked or it had no leader.
 //!
 //! Workers cannot renew their sessions during such an outage, and they abandon a session whose TTL has passed. Neither is a crash.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -13,44 +15,51 @@ use tokio::time::Instant;
 use crate::consensus::SharedConsensus;
 
 const SAMPLE_EVERY: Duration = Duration::from_millis(250);
-/// The shortest period for which a node must be paused or without a leader to count as an outage.
+/// The shortest period for which a node must be unable to serve its workers to count as an outage.
 const OUTAGE_MIN: Duration = Duration::from_secs(1);
 /// How long after an outage the node may take to notice the worker streams that were closed during it.
 const AFTERMATH: Duration = Duration::from_secs(3);
 /// The number of recent outages that a node remembers, to decide whether a worker's disconnection was a crash.
 const REMEMBERED: usize = 16;
 
-/// The recent periods in which this node was paused or had no leader. The check whether an outage explains a worker's
-/// disconnection takes a new sample first, so its result is current even right after a pause.
+/// This node's recent outages. The check whether an outage explains a worker's disconnection takes a new sample first,
+/// so its result is current even right after a pause.
 pub(crate) struct Outages {
     consensus: SharedConsensus,
+    /// Whether `watch` is waiting for the state lock, which also holds up workers' reports and status requests.
+    is_blocked: AtomicBool,
     log: Mutex<Log>,
 }
 
 struct Log {
     healthy_at: Instant,
-    /// The periods in which the node was paused or had no leader, newest first. The newest is extended for as long as
-    /// it lasts.
+    /// Newest first. The newest is extended for as long as it lasts.
     outages: VecDeque<Range<Instant>>,
 }
 
 impl Outages {
     pub(crate) fn new(consensus: SharedConsensus) -> Arc<Self> {
-        let log = Mutex::new(Log::new(Instant::now()));
-        Arc::new(Self { consensus, log })
+        Arc::new(Self {
+            consensus,
+            is_blocked: AtomicBool::new(false),
+            log: Mutex::new(Log::new(Instant::now())),
+        })
     }
 
-    /// Periodically checks whether the node was paused or has no leader, until the future is dropped.
+    /// Periodically checks for an outage, until the future is dropped.
     pub(crate) async fn watch(self: Arc<Self>) {
         loop {
             muster_raft::next_tick(SAMPLE_EVERY).await;
+            self.is_blocked.store(true, Ordering::Relaxed);
+            self.consensus.with_core(&mut |_| {});
+            self.is_blocked.store(false, Ordering::Relaxed);
             self.sample();
         }
     }
 
     pub(crate) fn sample(&self) {
-        let has_leader = self.consensus.has_leader();
-        self.log.lock().sample(Instant::now(), has_leader);
+        let is_healthy = self.consensus.has_leader() && !self.is_blocked.load(Ordering::Relaxed);
+        self.log.lock().sample(Instant::now(), is_healthy);
     }
 
     /// Returns the end of the last outage that was long enough to affect worker sessions with this TTL, as of the last
@@ -74,13 +83,13 @@ impl Log {
         }
     }
 
-    fn sample(&mut self, now: Instant, has_leader: bool) {
+    fn sample(&mut self, now: Instant, is_healthy: bool) {
         if now - self.healthy_at >= OUTAGE_MIN {
             self.outages.retain(|outage| outage.start != self.healthy_at);
             self.outages.push_front(self.healthy_at..now);
             self.outages.truncate(REMEMBERED);
         }
-        if has_leader {
+        if is_healthy {
             self.healthy_at = now;
         }
     }

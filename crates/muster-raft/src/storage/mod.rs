@@ -21,4 +21,4 @@ pub(crate) use log::LogAdapter;
 pub(crate) use machine::{Machine, MachineParts, Watches};
 pub(crate) use snapshot::{SnapshotData, StateSnapshot};
 pub use state::StateFacts;
-pub(crate) use state::{AppliedState, Decoded, lock_yielding};
+pub(crate) use state::{AppliedState, Decoded, lock_in_place, lock_yielding};

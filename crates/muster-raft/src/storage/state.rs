@@ -11,6 +11,7 @@ use muster_core::{
 use muster_store::{Checkpoint, LogPosition, Restored};
 use openraft::EntryPayload;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::convert;
 use crate::error::Error;
@@ -118,6 +119,18 @@ pub(crate) async fn lock_yielding(state: &Mutex<AppliedState>) -> MutexGuard<'_,
             return state;
         }
         tokio::task::yield_now().await;
+    }
+}
+
+/// Locks the state from synchronous code in a task. If the wait is long, the runtime's other tasks move to another
+/// thread, so that worker sessions are still renewed. A short wait does not justify the cost of that move.
+pub(crate) fn lock_in_place(state: &Mutex<AppliedState>) -> MutexGuard<'_, AppliedState> {
+    if let Some(state) = state.try_lock_for(Duration::from_millis(20)) {
+        return state;
+    }
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(|| state.lock()),
+        _ => state.lock(),
     }
 }
 
