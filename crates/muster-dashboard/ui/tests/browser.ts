@@ -383,7 +383,9 @@ const take = async (...steps: ((page: Page, of: typeof cluster) => Promise<void>
 
 try {
   const steps = [firstPage, findExplainCancel, redrive, bring, cancelSeveral, deadGroup, schedule, suspend, lowerLimit, whyStuck, running, runNowAndDelete, defaults, workflow, batch, events, drain];
-  assert.deepEqual(await take(...steps, everyPage, viewer), []);
+  // The overview looks up each kind's latest failed job, which `deadGroup` may have deleted.
+  const deletedJob = /status of 404 .*\/ExplainJob$/;
+  assert.deepEqual((await take(...steps, everyPage, viewer)).filter((message) => !deletedJob.test(message)), []);
   // Chromium itself complains of each call that fails.
   assert.deepEqual((await take(leaderKilled, answerLost, majorityLost)).filter((said) => !said.startsWith('Failed to load resource')), []);
   await logins(muster, browser);
