@@ -2,7 +2,7 @@
 name: muster
 
 x-container: &container
-  image: ${MUSTER_IMAGE:-localhost/muster:0.4.0}
+  image: ${MUSTER_IMAGE:-localhost/muster:0.5.0}
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

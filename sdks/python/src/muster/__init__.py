@@ -48,7 +48,7 @@ from ._waits import ChildHandle, StepHandle
 from ._worker.worker import Worker
 from ._workflow import Workflow
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 __all__ = [
     "App",
