@@ -127,7 +127,10 @@ const LAYERS: &[(&str, &[&str])] = &[
             "muster-tls",
         ],
     ),
-    ("muster-bench", &["muster-client", "muster-outbox", "muster-print"]),
+    (
+        "muster-bench",
+        &["muster-client", "muster-net", "muster-outbox", "muster-print"],
+    ),
     (
         "muster-server",
         &[
@@ -148,7 +151,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("muster-record", &["muster-core"]),
     ("muster-sim", &["muster-core", "muster-cron", "muster-record"]),
-    ("muster-demo", &["muster-client", "muster-print"]),
+    ("muster-demo", &["muster-client", "muster-net", "muster-print"]),
     (
         "muster",
         &[

@@ -3,13 +3,13 @@
 use std::ffi::OsString;
 use std::fmt::Write;
 use std::fs::{self, File};
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use muster_client::{Client, ClientBuilder};
+use muster_net::ports::free_ports;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
@@ -276,18 +276,6 @@ impl Cluster {
     }
 }
 
-/// Returns ports that are currently free. They are distinct, because all of them are bound at the same time.
-pub fn free_ports(count: usize) -> Result<Vec<u16>> {
-    let listeners: Vec<_> = (0..count)
-        .map(|_| TcpListener::bind("127.0.0.1:0"))
-        .collect::<Result<_, _>>()
-        .context("finding free ports")?;
-    listeners
-        .iter()
-        .map(|listener| Ok(listener.local_addr()?.port()))
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -295,19 +283,11 @@ mod tests {
     #[tokio::test]
     async fn early_server_exit_is_reported() {
         let dir = tempfile::tempdir().unwrap();
-        let server = Path::new("/bin/false");
+        let server = Path::new("/usr/bin/false");
         let error = Cluster::start(Some(server), 1, dir.path(), Setup::Plain)
             .await
             .err()
             .expect("no cluster");
         assert!(error.to_string().contains("node 1 exited"), "{error:#}");
-    }
-
-    #[test]
-    fn free_ports_are_distinct() {
-        let mut ports = free_ports(9).unwrap();
-        ports.sort_unstable();
-        ports.dedup();
-        assert_eq!(ports.len(), 9);
     }
 }

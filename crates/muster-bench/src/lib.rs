@@ -22,8 +22,9 @@ mod scenario;
 
 pub use args::{BenchArgs, Scenario};
 pub use clock::Clock;
-pub use cluster::{Cluster, Setup, free_ports};
+pub use cluster::{Cluster, Setup};
 pub use measure::{Quantiles, Times};
+pub use muster_net::ports::free_ports;
 pub use postgres::Postgres;
 pub use probe::syncs_per_second;
 pub use report::{Figures, Operation, Report};

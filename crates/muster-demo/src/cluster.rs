@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use muster_client::Client;
+use muster_net::ports::free_ports;
 use tempfile::TempDir;
 
 /// Maximum time from starting the processes to the first leader, sized for a slow machine. A process that exits is
@@ -201,17 +202,6 @@ fn adapt(text: &str, dir: &Path) -> Result<(String, BTreeMap<u64, String>)> {
         addresses.insert(u64::try_from(id)?, format!("http://{api}"));
     }
     Ok((config.to_string(), addresses))
-}
-
-fn free_ports(count: usize) -> Result<Vec<u16>> {
-    let held: Vec<_> = (0..count)
-        .map(|_| TcpListener::bind("127.0.0.1:0"))
-        .collect::<Result<_, _>>()?;
-    Ok(held
-        .iter()
-        .map(TcpListener::local_addr)
-        .map(|address| address.map(|address| address.port()))
-        .collect::<Result<_, _>>()?)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ mod accept;
 mod connection;
 mod dial;
 pub mod files;
+pub mod ports;
 mod rejection;
 mod tls_handshake;
 

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use muster_client::{Client, Context, JobError, RawPayload, Worker};
-use muster_tests::{BackgroundWorker, Cluster, binary, free_ports, muster};
+use muster_net::ports::free_base_port;
+use muster_tests::{BackgroundWorker, Cluster, binary, muster};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
@@ -301,8 +302,9 @@ async fn manual_commands_work_as_documented() {
 /// Runs the commands that `muster dev` prints at startup, exactly as they are shown.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_suggested_by_muster_dev_work() {
-    // `muster dev` derives twelve ports from the first one. All of them are in the range reserved for this test process.
-    let port = free_ports(1)[0].to_string();
+    // `muster dev` derives twelve ports from the first one.
+    let offsets = [0, 100, 200, 400].map(|first| [first, first + 1, first + 2]);
+    let port = free_base_port(offsets.as_flattened()).unwrap().to_string();
     let mut dev = Command::new(binary())
         .args(["dev", "--port", &port, "--large-payloads"])
         .stdin(Stdio::null())

@@ -10,7 +10,8 @@ use tokio::process::Child;
 use tokio::time::{Instant, sleep};
 
 use super::{Bench, KIND, Runner, STALL_TIMEOUT, bar, batch, random_bytes};
-use crate::cluster::{Cluster, free_ports};
+use crate::cluster::Cluster;
+use crate::free_ports;
 use crate::measure::Times;
 use crate::postgres::Postgres;
 use crate::report::{Figures, Operation};

@@ -66,13 +66,19 @@ pub struct Cluster {
     pub certificates: Option<PathBuf>,
 }
 
+/// Listens on a port that remains free while its node is stopped.
+fn listen_on_reserved_port() -> TcpListener {
+    let port = muster_net::ports::free_ports(1).unwrap()[0];
+    TcpListener::bind(("127.0.0.1", port)).unwrap()
+}
+
 impl Cluster {
     /// Allocates addresses for `size` nodes without starting them.
     pub fn new(size: u64) -> Self {
         let mut listeners = BTreeMap::new();
         let mut members = Vec::new();
         for id in 1..=size {
-            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let listener = listen_on_reserved_port();
             members.push(MemberConfig {
                 id,
                 peer: listener.local_addr().unwrap().to_string(),
@@ -148,7 +154,7 @@ impl Cluster {
 
     /// Allocates a new address for node `id`, adds it to the configured members, and returns the address.
     pub fn allocate_address(&mut self, id: NodeId) -> String {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = listen_on_reserved_port();
         let address = listener.local_addr().unwrap().to_string();
         self.listeners.insert(id, listener);
         self.members.retain(|member| member.id != id);

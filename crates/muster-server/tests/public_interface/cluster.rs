@@ -37,7 +37,7 @@ impl Cluster {
     /// Starts three nodes with additional configuration tables.
     pub async fn start_with(tables: &str) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let ports = crate::ports::free_ports(6);
+        let ports = muster_net::ports::free_ports(6).expect("free ports");
         let mut text = format!("cluster = \"test\"\n{tables}\n");
         for (position, pair) in ports.chunks(2).enumerate() {
             let id = position + 1;

@@ -15,8 +15,6 @@ mod limits;
 mod matrix;
 mod overload;
 mod owners;
-#[path = "../../../../tests/src/ports.rs"]
-mod ports;
 mod quotas;
 
 use std::collections::HashSet;
