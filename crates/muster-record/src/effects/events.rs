@@ -198,13 +198,14 @@ fn bytes_without_debug_mark(row: &JobRow) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use muster_core::{Command, CommandBatch, JobId, JobOptions, JobSpec, Payload, Priority, Start};
+    use muster_core::{
+        Applied, BatchCommand, Command, CommandBatch, DebugCommand, JobId, JobOptions, JobSpec, LEVEL_MAX, NewBatch,
+        Payload, Priority, Start,
+    };
 
     use super::*;
 
-    #[test]
-    fn later_delay_in_same_entry_is_not_recorded_as_time_of_availability() {
-        let (id, until) = (JobId(1), 5_000);
+    fn enqueue(id: JobId, available_at: u64) -> Command {
         let spec = JobSpec {
             id,
             tenant: "default".into(),
@@ -213,7 +214,7 @@ mod tests {
             schema_version: 1,
             payload: Payload::default(),
             priority: Priority::Normal,
-            available_at: until,
+            available_at,
             idempotency_key: None,
             options: JobOptions::default().into(),
             ordering: None,
@@ -224,13 +225,67 @@ mod tests {
             start: Start::default(),
             extras: None,
         };
-        let mut core = Core::new();
-        let batch = CommandBatch {
+        Command::Enqueue(Box::new(spec))
+    }
+
+    /// Applies one log entry to a new cluster.
+    fn apply(commands: Vec<Command>) -> (Core, Applied) {
+        let entry = |commands| CommandBatch {
             stamped_at: 1_000,
-            commands: vec![Command::Enqueue(Box::new(spec))],
+            commands,
             ..CommandBatch::default()
         };
-        let applied = core.apply(1, batch);
+        let mut core = Core::new();
+        let _ = core.apply(1, entry(vec![Command::SetLevel { level: LEVEL_MAX }]));
+        let applied = core.apply(2, entry(commands));
+        (core, applied)
+    }
+
+    #[test]
+    fn duplicate_batch_open_at_same_time_is_not_recorded() {
+        let open = BatchCommand::Open(NewBatch {
+            tenant: "default".into(),
+            id: JobId(1),
+            name: "import".into(),
+            parent: None,
+            occasions: vec![],
+            callbacks: vec![],
+        });
+        let commands = vec![Command::from(open); 2];
+        let (core, applied) = apply(commands.clone());
+        let effects = crate::effects::effects(&core, &commands, &applied, |_, _| false, false);
+        assert!(matches!(effects[..], [Effect::Batch(..)]), "{effects:?}");
+    }
+
+    #[test]
+    fn later_debug_mark_in_same_entry_is_not_recorded_in_size_of_replaced_job() {
+        let (tenant, job) = ("default".into(), JobId(1));
+        let (core, applied) = apply(vec![enqueue(job, 0), DebugCommand::Job { tenant, job }.into()]);
+        let rows = Rows::after(&core, &applied);
+        let row = rows.of(job).unwrap();
+        assert!(row.spec.is_debug());
+        let event = Event::JobReplaced {
+            tenant: row.tenant,
+            job,
+            previous: row.state,
+            state: row.state,
+            attempts: 0,
+            available_at: row.available_at,
+            expires_at: 0,
+            started: false,
+        };
+        let mut effects = Vec::new();
+        event_effects(&mut effects, &rows, &event, Cause::of(&Command::Tick));
+        assert!(
+            matches!(effects[..], [Effect::Replaced { bytes: 0, .. }]),
+            "{effects:?}"
+        );
+    }
+
+    #[test]
+    fn later_delay_in_same_entry_is_not_recorded_as_time_of_availability() {
+        let (id, until) = (JobId(1), 5_000);
+        let (core, applied) = apply(vec![enqueue(id, until)]);
         let rows = Rows::after(&core, &applied);
         let records_wait = |state| {
             let event = Event::JobChanged {

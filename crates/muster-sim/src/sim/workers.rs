@@ -758,3 +758,52 @@ fn outcome(rng: &mut Rng, run: &Run) -> AttemptOutcome {
         _ => AttemptOutcome::Cancelled,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use muster_core::Precaution;
+
+    use super::*;
+    use crate::sim::script::{Options, Script};
+
+    #[test]
+    fn idle_worker_confirms_suspect_without_delay() {
+        let options = Options {
+            seed: 1,
+            calls: 0,
+            mode: Mode::Safety,
+            judged: false,
+            recounts: false,
+        };
+        let script = Script {
+            calls: vec![],
+            faults: vec![],
+        };
+        let mut world = World::new(options, script, None, None);
+        for fence in 1..=10 {
+            let suspect = Assignment {
+                session: SessionId(1),
+                node: 0,
+                lease: LeaseId::from_fence(fence),
+                deadline: 0,
+                attempt: 2,
+                available_at: 0,
+                sequence: 0,
+                spec: PROFILE.plain("default", JobId(1)).into(),
+                clock_offset: 0,
+                checkpoint: Bytes::new(),
+                steps: vec![],
+                suspensions: 0,
+                parents: vec![],
+                precaution: Some(Precaution::Confirm),
+            };
+            let deadline = world.now + 50_000;
+            world.receive(0, Box::new(suspect));
+            assert!(world.workers[0].suspects.contains_key(&fence));
+            // The cluster rejects the unknown lease, so the worker remains idle.
+            while world.workers[0].suspects.contains_key(&fence) {
+                assert!(world.step() && world.now < deadline, "suspect {fence} is still waiting");
+            }
+        }
+    }
+}

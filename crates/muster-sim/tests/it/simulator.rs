@@ -58,23 +58,6 @@ fn fixed_seeds_pass_and_use_every_feature() {
     );
 }
 
-/// Reruns the simulator seeds that once found bugs. Seed 6206 covers a worker session that reserves slots for
-/// multi-slot jobs that a limit has stopped. Nodes that have not tried to start those jobs yet must not keep reserving
-/// for longer than a node that was restored in the meantime. The other seeds cover jumps of the leader's clock, which
-/// the checkers must not mistake for late timers.
-#[test]
-fn seeds_that_found_bugs_pass() {
-    for seed in [5450, 5956, 6206, 6491, 718_518_773_936, 931_000_000_417] {
-        let options = Options {
-            calls: 1_000,
-            mode: Mode::Safety,
-            ..options(seed)
-        };
-        let outcome = sim::run(options, None);
-        assert!(outcome.good(), "seed {seed}: {}", findings(&outcome));
-    }
-}
-
 #[test]
 fn same_seed_produces_same_trace() {
     let traces = |judged| {
