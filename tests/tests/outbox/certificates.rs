@@ -8,10 +8,12 @@ use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 
 /// A shell script that creates test certificates in the ways that the PostgreSQL manual describes. OpenSSL 3.2 and
-/// later need an option to create X.509 version 1 certificates.
+/// later need an option to create X.509 version 1 certificates, and recent versions reject a negative validity period.
 const CERTIFICATES: &str = r#"
 set -e
 v1=$(openssl req -help 2>&1 | grep -o -e -x509v1 || true)
+expired='-days -1'
+if openssl x509 -help 2>&1 | grep -q -e -not_after; then expired='-not_before 20200101000000Z -not_after 20200102000000Z'; fi
 key() { openssl ecparam -genkey -name prime256v1 -noout -out $1.key; chmod 600 $1.key; }
 root() { name=$1 subject=$2; shift 2; key $name; openssl req -new -x509 -key $name.key -subj /CN=$subject -out $name.crt "$@"; }
 issue() {
@@ -45,9 +47,9 @@ openssl req -new -key pinned.key -subj /CN=staging.test -out pinned.csr
 echo basicConstraints=CA:FALSE >pinned.ext
 openssl x509 -req -in pinned.csr -signkey pinned.key -extfile pinned.ext -out pinned.crt
 issue by-pinned db.shop.test pinned
-openssl x509 -in ca.crt -signkey ca.key -days -1 -out expired-ca.crt
+openssl x509 -in ca.crt -signkey ca.key $expired -out expired-ca.crt
 cp self.key expired.key
-openssl x509 -in self.crt -signkey self.key -days -1 -out expired.crt
+openssl x509 -in self.crt -signkey self.key $expired -out expired.crt
 "#;
 
 const ACCESS: &str = "host all postgres 127.0.0.1/32 trust\nhostssl all certified 127.0.0.1/32 cert";
