@@ -8,19 +8,21 @@ use std::path::{Component, Path, PathBuf};
 /// The directories whose files may refer to pages of the manual.
 const SOURCES: &[&str] = &[".ci", "crates", "packaging", "proto", "scripts", "tests"];
 
+/// Build output, installed packages and the fuzzer's inputs. Other suites may change these while the tests run.
+const GENERATED: &[&str] = &["target", "dist", "node_modules", "fuzz/work"];
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// Collects all files under a directory, as paths relative to the repository's root. Skips build output, installed
-/// packages and the fuzzer's inputs.
+/// Collects all files under a directory, as paths relative to the repository's root. Skips [`GENERATED`].
 fn files(folder: &str, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(root().join(folder)).unwrap() {
         let entry = entry.unwrap();
         let path = Path::new(folder).join(entry.file_name());
         if !entry.file_type().unwrap().is_dir() {
             found.push(path);
-        } else if entry.file_name() != "target" && entry.file_name() != "node_modules" && !path.ends_with("fuzz/work") {
+        } else if !GENERATED.iter().any(|generated| path.ends_with(generated)) {
             files(path.to_str().unwrap(), found);
         }
     }
