@@ -4,15 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import functools
 import os
 import signal
+import subprocess
 import sys
 import threading
+import time
 import traceback
 from collections.abc import Container, Iterator
 from typing import NoReturn
 
 _PR_SET_PDEATHSIG = 1
+_PARENT_POLL_SECONDS = 0.2
+_PS_TIMEOUT_SECONDS = 1
 
 
 def stop_signals() -> list[signal.Signals]:
@@ -29,17 +34,25 @@ def exit_on_sigterm_as_init() -> None:
 
 
 def signal_on_parent_exit(number: int) -> None:
-    """On Linux, makes the kernel send this signal when the parent process exits, even while the GIL is held."""
+    """Sends this signal to the current process when its parent exits. On Linux, it works even while the GIL is held."""
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, number)
+    else:
+        threading.Thread(target=_watch_parent, args=(os.getppid(), number), name="muster-parent", daemon=True).start()
+
+
+def _watch_parent(parent: int, number: int) -> None:
+    while os.getppid() == parent:
+        time.sleep(_PARENT_POLL_SECONDS)
+    os.kill(os.getpid(), number)
 
 
 @contextlib.contextmanager
 def kill_group_on_exit(group: int) -> Iterator[None]:
-    """On Linux, makes the kernel kill a process group when the block ends or this process exits, even by SIGKILL.
+    """Kills a process group when the block ends or this process exits, even by SIGKILL.
 
-    Closing one end of a pipe signals the owner of the other end, if that end uses signal-driven I/O. Both ends are
-    configured, because the kernel may close them in either order.
+    On Linux, closing one end of a pipe signals the owner of the other end, if that end uses signal-driven I/O. Both
+    ends are configured, because the kernel may close them in either order. Elsewhere, a shell watches the pipe.
     """
     with contextlib.ExitStack() as stack:
         if sys.platform == "linux":
@@ -52,6 +65,11 @@ def kill_group_on_exit(group: int) -> Iterator[None]:
                     fcntl.fcntl(end, fcntl.F_SETOWN, -group)
                     fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
                     fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+        else:
+            command = ["/bin/sh", "-c", f"read line; kill -s KILL -- -{group} 2> /dev/null"]
+            shell = subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True)
+            # A fork of this process may hold the pipe open, so closing it would not be enough.
+            stack.callback(shell.communicate, b"\n")
         yield
 
 
@@ -73,11 +91,24 @@ def exit_forked_child(error: BaseException | None) -> NoReturn:
 
 
 def resident_bytes(pid: int) -> int:
-    """Returns the resident memory of a Linux process, or 0 if it has exited."""
+    """Returns the resident memory of a process, or 0 if it has exited."""
+    if sys.platform != "linux":
+        return _resident_bytes_from_ps(pid, int(time.monotonic()))
     try:
         with open(f"/proc/{pid}/statm", "rb", buffering=0) as file:
             return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
     except OSError:
+        return 0
+
+
+@functools.lru_cache(maxsize=1024)
+def _resident_bytes_from_ps(pid: int, _second: int) -> int:
+    """Running `ps` after every job would be slow, so the result is cached for the current second."""
+    command = ["/bin/ps", "-o", "rss=", "-p", str(pid)]
+    try:
+        # With an absolute path and without `close_fds`, Python uses `posix_spawn`, which avoids gRPC's fork handlers.
+        return int(subprocess.check_output(command, close_fds=False, timeout=_PS_TIMEOUT_SECONDS)) * 1024
+    except (OSError, ValueError, subprocess.SubprocessError):
         return 0
 
 
@@ -89,7 +120,7 @@ class Reaper:
 
     def reap(self, children: Container[int]) -> None:
         """Reaps exited processes other than `children`, whose exit status another caller needs."""
-        if os.getpid() != 1:
+        if sys.platform != "linux" or os.getpid() != 1:
             return
         with contextlib.suppress(ChildProcessError, ProcessLookupError):
             while (exited := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)) is not None:

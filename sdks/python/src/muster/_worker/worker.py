@@ -7,14 +7,13 @@ import os
 import queue
 import signal
 import socket
-import sys
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from .. import _values as check
 from .._app import App
-from .._errors import InvalidArgument, WorkerError
+from .._errors import WorkerError
 from .._labels import worker_labels
 from .._nodes import MESSAGE_BYTES_MAX
 from .._proto import workers_pb2 as pb
@@ -141,8 +140,6 @@ class Worker:
 
 
 def _limits(jobs: int | None, memory: int | str | None) -> Limits:
-    if memory is not None and sys.platform != "linux":
-        raise InvalidArgument("max_memory_per_process", "is supported only on Linux")
     return Limits(
         jobs=None if jobs is None else check.integer("max_jobs_per_process", jobs, 1, 2**32 - 1),
         memory=None if memory is None else check.size("max_memory_per_process", memory, 1 << 20),
