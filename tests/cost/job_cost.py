@@ -8,13 +8,13 @@ import argparse
 import contextlib
 import json
 import re
-import socket
-import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+
+import muster_harness
 
 Counts = dict[str, int]
 
@@ -48,49 +48,21 @@ pause_max = "1h"
 """
 
 
-def free_addresses(count: int) -> list[str]:
-    with contextlib.ExitStack() as sockets:
-        listeners = [sockets.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [f"127.0.0.1:{listener.getsockname()[1]}" for listener in listeners]
-
-
 def run(*command: str | Path) -> str:
-    return subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=TIMEOUT_SECONDS, check=True).stdout
+    return muster_harness.run(*command, timeout=TIMEOUT_SECONDS)
 
 
 @contextlib.contextmanager
 def profiled_cluster(muster: Path, work: Path, size: int) -> Iterator[list[str]]:
     """Runs the nodes under Callgrind, and yields the arguments with which a client reaches them."""
-    nodes, addresses = range(1, size + 1), free_addresses(2 * size)
-    apis, peers = addresses[:size], addresses[size:]
-    config = 'cluster = "cost"\n' + SETTINGS
-    for node, api, peer in zip(nodes, apis, peers, strict=True):
-        config += f'\n[[node]]\nid = {node}\napi = "{api}"\npeer = "{peer}"\ndata = "node-{node}"\n'
-    (work / "cluster.toml").write_text(config)
     callgrind = ["valgrind", "--tool=callgrind", "--quiet", "--compress-strings=no", "--fair-sched=yes"]
-    processes: list[subprocess.Popen[bytes]] = []
-    with (work / "nodes.log").open("wb") as log:
-        try:
-            for node in nodes:
-                server = [str(muster), "server", "--config", "cluster.toml", "--node", str(node)]
-                processes.append(subprocess.Popen([*callgrind, *server], cwd=work, stdout=log, stderr=log))
-            client = ["--address", f"http://{apis[0]}"]
-            wait_until_ready([str(muster), "tenant", "list", *client], processes, work / "nodes.log")
-            yield client
-            for process in reversed(processes):
-                process.terminate()
-            for process in processes:
-                process.wait(TIMEOUT_SECONDS)
-        finally:
-            for process in processes:
-                process.kill()
-
-
-def wait_until_ready(probe: list[str], processes: list[subprocess.Popen[bytes]], log: Path) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while subprocess.run(probe, capture_output=True, timeout=TIMEOUT_SECONDS, check=False).returncode:
-        if time.monotonic() > deadline or any(process.poll() is not None for process in processes):
-            sys.exit(f"error: the cluster did not start:\n{log.read_text()[-2000:]}")
+    with muster_harness.Cluster(
+        work, size, SETTINGS, name="cost", listeners=(), wrapper=callgrind, binary=str(muster), timeout=TIMEOUT_SECONDS
+    ) as cluster:
+        client = ["--address", cluster.url(1)]
+        cluster.wait_until(lambda: run(muster, "tenant", "list", *client), "the cluster responds")
+        yield client
+        cluster.stop(*reversed(cluster.ids))
 
 
 def count(muster: Path, nodes: int, load: Callable[[list[str]], object]) -> tuple[Counts, float]:

@@ -1,8 +1,6 @@
 """A controller starts and stops real workers, using the same request as the KEDA example."""
 
-import contextlib
 import json
-import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,8 +10,9 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import kubernetes_validate
 import pytest
 
-from cluster import Cluster
-from support import TIMEOUT, eventually, fetch, manifest
+from cluster import Cluster, ClusterWithClock
+from muster_harness import Process, eventually, fetch
+from support import manifest
 
 (TRIGGER,) = manifest("keda.yaml", "ScaledObject")["spec"]["triggers"]
 URL = urlsplit(TRIGGER["metadata"]["url"])
@@ -33,16 +32,16 @@ class Controller:
 
     def __init__(self, cluster: Cluster, queue: str) -> None:
         self._cluster, self.queue = cluster, queue
-        self._key = cluster.cli("key", "create", "--role", "viewer")
-        self.workers: list[subprocess.Popen[bytes]] = []
+        self._key = cluster.cli("key", "create", "--role", "viewer").strip()
+        self.workers: list[Process] = []
         #: The time and the number of workers of each advice.
         self.history: list[tuple[float, int]] = []
 
     def advice(self) -> Any:
         query = urlencode(PARAMETERS | {"queue": self.queue, "targetWait": f"{TARGET_WAIT}s"})
         # KEDA sends a GET request with no header other than this one. The Service routes it to any node.
-        node = self._cluster.apis[len(self.history) % 3]
-        return json.loads(fetch(f"http://{node}{URL.path}?{query}", {"authorization": f"Bearer {self._key}"}))
+        node = self._cluster.url(len(self.history) % 3 + 1)
+        return json.loads(fetch(f"{node}{URL.path}?{query}", {"authorization": f"Bearer {self._key}"}))
 
     def reconcile(self) -> int:
         """Follows the advice, and returns the number of workers."""
@@ -60,14 +59,14 @@ class Controller:
         return max(workers for _, workers in self.history)
 
     def activity(self) -> Any:
-        return self._cluster.call("MonitoringService/QueryStats", {"queue": self.queue})["groups"][0]["total"]
+        return self._cluster.call("MonitoringService/QueryStats", queue=self.queue)["groups"][0]["total"]
 
     def reconcile_until_succeeded(self, jobs: int) -> None:
         def step() -> bool:
             self.reconcile()
             return int(self.activity().get("succeeded", 0)) >= jobs
 
-        eventually(f"{jobs} jobs have succeeded", step)
+        eventually(step, f"{jobs} jobs have succeeded", interval=0.2)
 
 
 def ticks(count: int) -> Iterator[int]:
@@ -94,22 +93,21 @@ def test_controller_meets_the_target_through_a_spike(cluster: Cluster) -> None:
     assert 20 <= controller.peak() * SLOTS <= 60, controller.history
     assert int(activity["started"]) == sum(load), "a job ran more than once"
 
-    eventually("the controller has scaled down", lambda: controller.reconcile() < controller.peak())
+    eventually(lambda: controller.reconcile() < controller.peak(), "the controller has scaled down")
 
 
 def test_controller_scales_to_zero_within_two_idle_minutes(tmp_path: Path) -> None:
-    with contextlib.closing(Cluster(tmp_path)) as cluster:
-        control = cluster.start_test_server()
+    with ClusterWithClock(tmp_path) as cluster:
         controller = Controller(cluster, "mail")
         cluster.enqueue("mail", "mail", 1)
         controller.reconcile_until_succeeded(1)
         (worker,) = controller.workers
         assert controller.advice()["workers"] == 1, "a gap between two jobs must not stop the last worker"
 
-        fetch(f"{control}/advance", {"content-type": "application/json"}, b'{"by": "2m"}')
+        fetch(f"{cluster.control}/advance", {"content-type": "application/json"}, b'{"by": "2m"}')
         assert controller.advice()["workers"] == 0
-        eventually("the controller has stopped the worker", lambda: controller.reconcile() == 0)
-        assert worker.wait(TIMEOUT) == 0
+        eventually(lambda: controller.reconcile() == 0, "the controller has stopped the worker")
+        assert worker.wait() == 0
 
 
 def test_advice_does_not_exceed_a_concurrency_limit(cluster: Cluster) -> None:
@@ -140,9 +138,9 @@ def test_paused_queue_needs_no_workers(cluster: Cluster) -> None:
 def test_jobs_that_the_workers_do_not_accept_need_no_workers(cluster: Cluster) -> None:
     controller = Controller(cluster, "render")
     job = {"queue": "render", "kind": "render", "requiredLabels": {"gpu": "yes"}}
-    cluster.call("JobService/EnqueueMany", {"jobs": [job] * 200, "allOrNothing": True})
+    cluster.call("JobService/EnqueueMany", jobs=[job] * 200, allOrNothing=True)
     assert controller.reconcile() == 1, "only a running worker shows which labels the workers have"
-    eventually("the worker has turned out to lack the label", lambda: controller.advice()["workers"] == 0)
+    eventually(lambda: controller.advice()["workers"] == 0, "the worker has turned out to lack the label")
 
     cluster.enqueue("render", "render", 1)
     controller.reconcile_until_succeeded(1)

@@ -3,20 +3,18 @@
 import json
 import math
 import re
-import subprocess
-import time
 from collections.abc import Iterator
 from string import Template
 from typing import Any
-from urllib.error import HTTPError
 from urllib.parse import urlencode
 
 import pytest
 import yaml
 
 from cluster import TENANT, Cluster
+from muster_harness import HttpError, Process, eventually, fetch, free_port, run
 from scenarios import HEALTHY
-from support import RULES, SHIPPED, TIMEOUT, alert_rules, eventually, fetch, free_addresses, manifest, responds
+from support import RULES, SHIPPED, alert_rules, manifest
 
 DASHBOARD = json.loads((SHIPPED / "grafana-dashboard.json").read_text())
 VARIABLES = {variable["name"]: variable for variable in DASHBOARD["templating"]["list"]}
@@ -40,14 +38,19 @@ class Prometheus:
     def assert_data(self, queries: list[str]) -> None:
         """Generates load until every query has returned a number. A rate needs activity between two scrapes."""
         assert queries
-        deadline = time.monotonic() + TIMEOUT
-        while queries := [query for query in queries if not self.values(query)]:
-            assert time.monotonic() < deadline, "these queries return no data:\n" + "\n".join(queries)
-            self._cluster.enqueue("mail", "send", 3)
-            self._cluster.enqueue("billing", "charge", 1)
-            with pytest.raises(HTTPError):
-                self._cluster.call("JobService/Enqueue", {"job": {"kind": ""}})
-            time.sleep(0.5)
+        missing = list(queries)
+
+        def has_data() -> bool:
+            missing[:] = [query for query in missing if not self.values(query)]
+            if missing:
+                self._cluster.enqueue("mail", "send", 3)
+                self._cluster.enqueue("billing", "charge", 1)
+                with pytest.raises(HttpError):
+                    self._cluster.call("JobService/Enqueue", job={"kind": ""})
+                raise LookupError("these queries return no data:\n" + "\n".join(missing))
+            return True
+
+        eventually(has_data, "every query returns data", interval=0.5, ignore=(LookupError,))
 
 
 @pytest.fixture(scope="module")
@@ -56,25 +59,20 @@ def prometheus(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> It
     cluster.start_worker("charge", 1, "sh", "-c", "exit 65")
     cluster.enqueue("mail", "unhandled", 5)
     directory = tmp_path_factory.mktemp("prometheus")
+    targets = [f"127.0.0.1:{port}" for port in cluster.ports["metrics"].values()]
     config = {
         "global": {"scrape_interval": "2s", "evaluation_interval": "2s"},
         "rule_files": [str(RULES)],
-        "scrape_configs": [{"job_name": "muster", "static_configs": [{"targets": cluster.metrics}]}],
+        "scrape_configs": [{"job_name": "muster", "static_configs": [{"targets": targets}]}],
     }
     (directory / "prometheus.yml").write_text(yaml.safe_dump(config))
-    (address,) = free_addresses(1)
+    address = f"127.0.0.1:{free_port()}"
     command = ["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data"]
-    with (
-        (directory / "prometheus.log").open("wb") as log,
-        subprocess.Popen([*command, f"--web.listen-address={address}"], cwd=directory, stderr=log) as process,
-    ):
-        try:
-            eventually("Prometheus is ready", lambda: responds(f"http://{address}/-/ready"))
-            prometheus = Prometheus(address, cluster)
-            prometheus.assert_data(["sum(up) == 3", 'muster_kind_jobs_finished_total{outcome="succeeded"} > 0'])
-            yield prometheus
-        finally:
-            process.kill()
+    with Process([*command, f"--web.listen-address={address}"], directory / "prometheus.log", cwd=directory):
+        eventually(lambda: fetch(f"http://{address}/-/ready"), "Prometheus is ready", ignore=(OSError,))
+        prometheus = Prometheus(address, cluster)
+        prometheus.assert_data(["sum(up) == 3", 'muster_kind_jobs_finished_total{outcome="succeeded"} > 0'])
+        yield prometheus
 
 
 @pytest.mark.parametrize("selection", [{}, {"tenant": TENANT, "queue": "billing", "kind": "charge"}])
@@ -107,7 +105,11 @@ def test_rules_report_the_kinds_that_fail_or_have_no_worker(prometheus: Promethe
     prometheus.assert_data([f'ALERTS{{alertname="{alert}",kind="{kind}"}}' for alert, kind in expected.items()])
     assert not prometheus.values('ALERTS{kind="send"}')
 
-    rules = [rule for group in prometheus.get("rules")["groups"] for rule in group["rules"]]
+    def evaluated_rules() -> list[Any] | None:
+        rules = [rule for group in prometheus.get("rules")["groups"] for rule in group["rules"]]
+        return rules if all(rule["health"] != "unknown" for rule in rules) else None
+
+    rules = eventually(evaluated_rules, "Prometheus has evaluated every rule")
     assert {rule["name"]: rule["health"] for rule in rules} == dict.fromkeys(alert_rules(), "ok")
     summaries = [alert["annotations"]["summary"] for rule in rules for alert in rule["alerts"]]
     assert "100% of the attempts of the kind charge are failing (tenant shop, queue billing)" in summaries
@@ -125,9 +127,5 @@ def test_hpa_example_reads_the_advice(prometheus: Prometheus) -> None:
 
 @pytest.mark.usefixtures("prometheus")
 def test_promtool_accepts_the_metrics_of_every_node(cluster: Cluster) -> None:
-    for address in cluster.metrics:
-        metrics = fetch(f"http://{address}/metrics")
-        result = subprocess.run(
-            ["promtool", "check", "metrics"], input=metrics, capture_output=True, text=True, timeout=TIMEOUT
-        )
-        assert result.returncode == 0, result.stdout + result.stderr
+    for node in cluster.ids:
+        run("promtool", "check", "metrics", input=fetch(f"{cluster.url(node, 'metrics')}/metrics"))

@@ -2,12 +2,12 @@
 
 import json
 import re
-import subprocess
 from pathlib import Path
 from typing import Any
 
+from muster_harness import run
 from scenarios import HARMLESS, HEALTHY, PROBLEMS
-from support import RULES, TIMEOUT, alert_rules
+from support import RULES, alert_rules
 
 #: The alerts that have fired at any time during a scenario.
 FIRED = 'group by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1h]))'
@@ -34,8 +34,7 @@ def case(name: str, changes: dict[str, str], expected: dict[str, list[str]]) -> 
 def run_promtool(directory: Path, cases: list[dict[str, Any]]) -> None:
     file = directory / "tests.json"
     file.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": cases}))
-    result = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True, timeout=TIMEOUT)
-    assert result.returncode == 0, result.stdout + result.stderr
+    run("promtool", "test", "rules", file)
 
 
 def test_no_alert_fires_in_a_healthy_cluster(tmp_path: Path) -> None:

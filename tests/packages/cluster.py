@@ -9,7 +9,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from processes import Argument, Process, run, wait_until
+from muster_harness import Process, eventually
+from processes import Argument, run
 from sandbox import Container, Host, Sandbox
 
 
@@ -71,7 +72,7 @@ class Cluster:
         def is_ready(number: int) -> bool:
             return self.probe(number, self.nodes[number].ready_port, self.nodes[number].ready_path) == 200
 
-        wait_until("all nodes are ready", lambda: all(list(map(is_ready, self.running))))
+        eventually(lambda: all(list(map(is_ready, self.running))), "all nodes are ready")
 
     def execute(self, number: int, *command: str) -> list[Argument]:
         """The equivalent of `kubectl exec` and `docker compose exec`."""
@@ -102,7 +103,7 @@ class Client:
         return json.loads(run(*self.command(*arguments, "--output", "json")))
 
     def leader(self) -> int:
-        return int(wait_until("a leader is known", lambda: self.call_any("ClusterService/GetStatus").get("leaderId")))
+        return int(eventually(lambda: self.call_any("ClusterService/GetStatus").get("leaderId"), "a leader is known"))
 
     def call(self, url: str, method: str, request: dict[str, Any], authenticated: bool = True) -> tuple[int, Any]:
         """Makes one call to the HTTP API, and returns the status and the response."""
@@ -144,4 +145,4 @@ class Client:
 
     def complete(self, kind: str, job: str) -> Any:
         """Works until the job has succeeded, and returns its result."""
-        return wait_until(f"job {job} has succeeded", lambda: (self.work(kind), self.result(job))[1])
+        return eventually(lambda: (self.work(kind), self.result(job))[1], f"job {job} has succeeded")

@@ -13,7 +13,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from cert_manager import Secrets
-from processes import Argument, Process, wait_until
+from muster_harness import Process, eventually
+from processes import Argument
 
 PORT = 6443
 ETCD = "http://127.0.0.1:2379"
@@ -62,7 +63,7 @@ class ControlPlane:
             except OSError:
                 return False
 
-        wait_until("the API server is ready", is_ready)
+        eventually(is_ready, "the API server is ready")
         start(
             "kube-controller-manager",
             *[f"--kubeconfig={self.kubeconfig}", "--secure-port=0", "--leader-elect=false"],

@@ -10,7 +10,8 @@ from typing import Any, TypeVar
 from chart import CHART, EXISTING_SECRET
 from cluster import Client
 from kubelet import Kubelet
-from processes import Argument, attempt, run, wait_until
+from muster_harness import eventually
+from processes import Argument, attempt, run
 
 # A rolling update waits ten seconds for each pod.
 ROLLOUT_DEADLINE = 400
@@ -69,12 +70,12 @@ class Installation:
         """Runs `muster` in a pod."""
         return run(*self.kubelet.execute(f"muster-{node}", "muster", *arguments))
 
-    def wait_until(self, description: str, condition: Callable[[], T | None]) -> T:
+    def wait_until(self, condition: Callable[[], T | None], description: str) -> T:
         def check() -> T | None:
             assert not self.kubelet.failure, repr(self.kubelet.failure)
             return condition()
 
-        return wait_until(description, check, ROLLOUT_DEADLINE)
+        return eventually(check, description, timeout=ROLLOUT_DEADLINE)
 
     def statefulset(self) -> Any:
         return self.namespace.call("GET", "statefulsets/muster")
@@ -87,7 +88,7 @@ class Installation:
             wanted = {**expected, "observedGeneration": statefulset["metadata"]["generation"]}
             return all(statefulset["status"].get(field, 0) == value for field, value in wanted.items())
 
-        self.wait_until(f"the StatefulSet has {expected}", matches)
+        self.wait_until(matches, f"the StatefulSet has {expected}")
 
     def wait_for_rollout(self) -> None:
         count = self.statefulset()["spec"]["replicas"]
@@ -103,7 +104,7 @@ class Installation:
             events = self.namespace.objects("events?fieldSelector=reason=FailedDelete").values()
             return any(f"muster-{node} " in event["message"] and reason in event["message"] for event in events)
 
-        self.wait_until(f"the deletion of muster-{node} is denied", is_denied)
+        self.wait_until(is_denied, f"the deletion of muster-{node} is denied")
 
     def controller_may_delete(self, node: int) -> bool:
         path = self.namespace.path(f"pods/muster-{node}?dryRun=All")
@@ -114,7 +115,7 @@ class Installation:
     def wait_for_exit(self, node: int) -> int:
         """Returns the exit code of a container that fails."""
         pods, name = self.kubelet.pods, f"muster-{node}"
-        return self.wait_until(f"{name} has failed", lambda: ((pod := pods.get(name)) and pod.exit_code) or None)
+        return self.wait_until(lambda: ((pod := pods.get(name)) and pod.exit_code) or None, f"{name} has failed")
 
     def uid(self, node: int) -> str:
         return str(self.namespace.call("GET", f"pods/muster-{node}")["metadata"]["uid"])
@@ -127,7 +128,7 @@ class Installation:
             pod = self.kubelet.pods.get(name)
             return bool(pod and pod.manifest["metadata"]["uid"] != old[name]["metadata"]["uid"] and pod.starts)
 
-        self.wait_until(f"the pods {nodes} are recreated", lambda: all(map(is_replaced, old)))
+        self.wait_until(lambda: all(map(is_replaced, old)), f"the pods {nodes} are recreated")
 
     def restart_container(self, node: int) -> None:
         """Restarts a container inside its pod, and waits until it is ready."""
@@ -140,7 +141,7 @@ class Installation:
             assert pod.exit_code is None, f"{pod.name} exited with {pod.exit_code} after its restart"
             return pod.ready
 
-        self.wait_until(f"{pod.name} is ready again", is_ready)
+        self.wait_until(is_ready, f"{pod.name} is ready again")
 
     def join(self, client: Client, node: int, replacing: int | None = None, **values: Any) -> None:
         """Adds a node to the cluster, and applies the values that create its pod."""
@@ -149,7 +150,7 @@ class Installation:
         token = client.query("cluster", *command, str(node), *addresses, "--no-wait")["token"]
         self.namespace.create_secret("muster-join", {"token": token})
         self.apply(updateStrategy="OnDelete", **values)
-        self.wait_until(f"node {node} has joined", lambda: node in (ids := members(client)) and replacing not in ids)
+        self.wait_until(lambda: node in (ids := members(client)) and replacing not in ids, f"node {node} has joined")
         self.namespace.call("DELETE", "secrets/muster-join")
 
 

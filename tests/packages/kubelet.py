@@ -11,8 +11,9 @@ from datetime import UTC, datetime
 from typing import Any
 
 from control_plane import Namespace
+from muster_harness import Process
 from pod import build_container, host_name, probe_target
-from processes import Argument, Process, attempt
+from processes import Argument, attempt
 from sandbox import Container, Host, Image, Sandbox
 
 RESTART_DELAY = 5
@@ -106,7 +107,7 @@ class Kubelet:
                 self._remove(pod)
         for name, manifest in manifests.items():
             pod = self.pods.get(name) or self._admit(manifest)
-            if pod.process and (code := pod.process.child.poll()) is not None:
+            if pod.process and (code := pod.process.process.poll()) is not None:
                 pod.process, pod.exit_code, pod.ready = None, code, False
                 pod.next_start = time.monotonic() + RESTART_DELAY
             if "deletionTimestamp" in manifest["metadata"]:
@@ -156,9 +157,9 @@ class Kubelet:
                 self.stops.append(
                     Stop(pod.name, sum(other.ready and not other.kill_at for other in self.pods.values()))
                 )
-            pod.process.child.terminate()
+            pod.process.process.terminate()
         elif time.monotonic() >= pod.kill_at:
-            pod.process.child.kill()
+            pod.process.process.kill()
 
     def _remove(self, pod: Pod) -> None:
         if pod.process:

@@ -6,7 +6,8 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 
 from cluster import Client
-from processes import run, wait_until
+from muster_harness import eventually
+from processes import run
 
 KIND = "load"
 
@@ -38,7 +39,7 @@ class Load:
                     task.result()
             return len(self.acknowledged) >= target
 
-        wait_until("five more jobs are acknowledged", has_progressed)
+        eventually(has_progressed, "five more jobs are acknowledged")
 
 
 @contextmanager

@@ -8,7 +8,8 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from processes import Argument, Process, run
+from muster_harness import Process
+from processes import Argument, run
 
 # The tests themselves have this address on the bridge.
 GATEWAY = "10.77.0.1"

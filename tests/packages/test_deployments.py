@@ -10,7 +10,8 @@ from chart import CERT_MANAGER, EXISTING_SECRET, SERVICE, Release
 from cluster import Client, Cluster
 from compose import Compose
 from load import under_load
-from processes import run, wait_until
+from muster_harness import eventually
+from processes import run
 from sqs import CREATE_KEY, SqsClient, create_secret
 
 COMPOSE_WITH_SQS = "COMPOSE_FILE=compose.yaml:compose.sqs.yaml"
@@ -74,7 +75,7 @@ def test_compose_enables_sqs_with_a_rolling_restart(compose: Compose, muster: Pa
         cluster.wait_until_ready()
 
     assert sorted(compose.publish_ports(cluster)) == [7001, 7002, 7003, 7401, 7402, 7403]
-    wait_until("the last port is published", lambda: run("ss", "--listening", "--tcp", "--no-header", "sport = 7403"))
+    eventually(lambda: run("ss", "--listening", "--tcp", "--no-header", "sport = 7403"), "the last port is published")
     sqs = SqsClient(run(*client.command(*CREATE_KEY)), client.ca)
     for port in (7401, 7402, 7403):
         sqs.round_trip(f"https://localhost:{port}")
@@ -109,7 +110,7 @@ def test_chart_with_an_existing_secret_reports_readiness(release: Release, muste
     live, ready = release.probe("livenessProbe"), release.probe("readinessProbe")
 
     cluster.start(1)
-    wait_until("the first pod is live", lambda: cluster.probe(1, *live) == 200)
+    eventually(lambda: cluster.probe(1, *live) == 200, "the first pod is live")
     assert cluster.probe(1, *ready) == 503
     cluster.start(2)
     cluster.start(3)
@@ -117,7 +118,7 @@ def test_chart_with_an_existing_secret_reports_readiness(release: Release, muste
 
     cluster.stop(2, signal.SIGKILL)
     cluster.stop(3, signal.SIGKILL)
-    wait_until("the pod without a quorum is not ready", lambda: cluster.probe(1, *ready) == 503)
+    eventually(lambda: cluster.probe(1, *ready) == 503, "the pod without a quorum is not ready")
     assert cluster.probe(1, *live) == 200
 
 
@@ -142,7 +143,7 @@ def test_chart_replaces_a_lost_volume(release: Release, muster: Path) -> None:
         release.secrets["muster-join"] = {"token": token}
         cluster.nodes = release.apply({**CERT_MANAGER, "replicas": new})
         cluster.start(new)
-        wait_until(f"node {new} has replaced node {old}", partial(is_replaced, old))
+        eventually(partial(is_replaced, old), f"node {new} has replaced node {old}")
         del release.secrets["muster-join"]
 
     assert cluster.running.pop(1)[1].wait() == 4

@@ -40,7 +40,7 @@ def run_echo_job(muster: Path, *options: str) -> None:
 
 
 def run_dev_cluster(sandbox: Sandbox, muster: Path) -> None:
-    sandbox.start("dev", muster, "dev").wait_for_output("Muster is running")
+    sandbox.start("dev", muster, "dev").wait_for_log("Muster is running")
     run_echo_job(muster)
 
 
@@ -87,7 +87,7 @@ def test_image(sandbox: Sandbox, packages: Path, muster: Path, record_property: 
         container = run(*buildah, "from", "--quiet", f"oci-archive:{archive}").strip()
         enter = ["nsenter", f"--net=/run/netns/{host.namespace}"]
         command = ["run", "--isolation", "chroot", container, "muster", "dev", "--insecure-public"]
-        sandbox.start("buildah", *enter, *buildah, *command).wait_for_output("Muster is running")
+        sandbox.start("buildah", *enter, *buildah, *command).wait_for_log("Muster is running")
         run_echo_job(muster, "--address", f"{host.address}:7001")
     SqsClient("AWS_ACCESS_KEY_ID=test\nAWS_SECRET_ACCESS_KEY=test").round_trip(f"http://{host.address}:7401")
 

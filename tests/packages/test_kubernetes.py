@@ -113,7 +113,7 @@ def test_restart_without_helm_waits_for_a_failed_node_after_a_reinstallation(job
     assert jobs.helm("uninstall", "muster").returncode == 0
     # The garbage collector does not run.
     jobs.namespace.call("DELETE", "pods")
-    jobs.wait_until("the pods are deleted", lambda: not jobs.namespace.objects("pods"))
+    jobs.wait_until(lambda: not jobs.namespace.objects("pods"), "the pods are deleted")
     client = jobs.install()
     jobs.kubelet.power_off("muster-1")
     jobs.wait_for_status(availableReplicas=2)
@@ -332,7 +332,7 @@ def test_restore_into_empty_volumes(jobs: Installation, muster: Path) -> None:
 def test_recovery_from_one_surviving_volume(jobs: Installation) -> None:
     client = jobs.connect(jobs.install(), 3)
     job = enqueue(client, 7)
-    jobs.wait_until("node 3 has the job", lambda: client.call_any("JobService/GetJob", id=job))
+    jobs.wait_until(lambda: client.call_any("JobService/GetJob", id=job), "node 3 has the job")
     jobs.kubelet.power_off("muster-1")
     jobs.kubelet.power_off("muster-2")
 

@@ -10,14 +10,15 @@ import pytest
 from chart import CERT_MANAGER, SERVICE, Release
 from cluster import Cluster
 from compose import Compose
-from processes import Process, attempt
+from muster_harness import Process
+from processes import attempt
 from sandbox import GATEWAY, UNUSED_ADDRESS, Mount
 
 
 def enqueued_id(process: Process) -> str:
     """The id that `job enqueue --wait` prints before it waits."""
-    process.wait_for_output("\n")
-    return process.output().split()[0]
+    process.wait_for_log("\n")
+    return process.log().split()[0]
 
 
 @pytest.mark.parametrize("pod_address", [None, UNUSED_ADDRESS], ids=["unresolvable", "unreachable"])
@@ -76,7 +77,7 @@ def check(cluster: Cluster) -> tuple[int, str]:
 def test_unresolvable_name_is_reported_and_retried(compose: Compose) -> None:
     cluster = compose.cluster()
     first = cluster.start(1)
-    first.wait_for_output("but the name does not resolve")
+    first.wait_for_log("but the name does not resolve")
     code, error = check(cluster)
     assert code == 2 and "peer of node 2 is muster-2:7101" in error and "add the name to DNS" in error
     cluster.start(2)
@@ -88,7 +89,7 @@ def test_image_resolves_names_with_dns(compose: Compose) -> None:
     sandbox, cluster = compose.sandbox, compose.cluster()
     records = [f"--host-record={node.name},{UNUSED_ADDRESS}" for node in cluster.nodes.values()]
     options = ["--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--local=//"]
-    sandbox.start("dnsmasq", "dnsmasq", *options, *records).wait_for_output("started")
+    sandbox.start("dnsmasq", "dnsmasq", *options, *records).wait_for_log("started")
     node = cluster.nodes[1]
     mounts = {
         **node.container.mounts,
@@ -112,5 +113,5 @@ def test_certificate_without_the_advertised_name_names_the_fix(compose: Compose)
     compose.run("tls", "issue", "1", "--host", "localhost")
     node = cluster.start(1)
     assert node.wait() == 2
-    assert "is not valid for muster-1, the host in api of node 1" in node.output()
-    assert "muster tls issue 1 --host muster-1" in node.output()
+    assert "is not valid for muster-1, the host in api of node 1" in node.log()
+    assert "muster tls issue 1 --host muster-1" in node.log()

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Generates the data of a release, for the tests that later releases open it completely.
 
-  tests/released/make.py MUSTER tests/released/0.2.tar.gz
+  PYTHONPATH=tests/harness tests/released/make.py MUSTER tests/released/0.2.tar.gz
 
 MUSTER is the binary of the release. Three nodes on 127.0.0.1 run a varied workload, shut down cleanly, run more
 jobs and are killed. The archive contains their data directories at both points (`stopped`, `killed`), two backups
@@ -14,18 +14,19 @@ import http.server
 import json
 import os
 import shutil
-import signal
 import subprocess
 import sys
 import tarfile
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-PORT = 24800
+import muster_harness
+from muster_harness import free_port, run_cli
+
 NODES = (1, 2, 3)
 # Tests must get the same result on any date, so nothing in the data becomes due before this time.
 FAR_FUTURE = "2099-01-01T00:00:00Z"
@@ -62,24 +63,15 @@ class App(http.server.BaseHTTPRequestHandler):
         """Suppresses the request log."""
 
 
-def config(work: Path, tables: str) -> None:
-    text = 'cluster = "released"\n'
-    for node in NODES:
-        text += f"""
-[[node]]
-id = {node}
-api = "127.0.0.1:{PORT + node}"
-peer = "127.0.0.1:{PORT + 10 + node}"
-data = "node-{node}"
-"""
-    text += f"""
+def config(work: Path, app_port: int) -> str:
+    return f"""
 [store]
 flush_interval = "5m"
 
 [[server.http_worker]]
 name = "app"
 kinds = ["ok", "many", "gone", "flaky"]
-url = "http://127.0.0.1:{PORT}/"
+url = "http://127.0.0.1:{app_port}/"
 secret = "released data"
 allow_private = true
 
@@ -89,66 +81,20 @@ sign_key = "backup.key"
 interval = "0s"
 archive_interval = "1s"
 """
-    (work / "cluster.toml").write_text(text + tables)
 
 
-class Cluster:
-    """Three server processes, and a command-line client for them."""
-
-    def __init__(self, muster: str, work: Path) -> None:
-        self.muster = muster
-        self.work = work
-        self.nodes: dict[int, subprocess.Popen[bytes]] = {}
-        addresses = ",".join(f"http://127.0.0.1:{PORT + node}" for node in NODES)
-        self.env = {**os.environ, "MUSTER_ADDRESS": addresses, "MUSTER_TENANT": "shop"}
+class Cluster(muster_harness.Cluster):
+    """Three nodes of a release, and that release's command-line client."""
 
     def run(self, line: str, *more: str) -> str:
-        command = [self.muster, *line.split(), *more]
-        done = subprocess.run(
-            command, env=self.env, cwd=self.work, capture_output=True, text=True, timeout=60, check=False
-        )
-        if done.returncode:
-            raise RuntimeError(f"{' '.join(command)}: {done.stderr.strip()}")
-        return done.stdout.strip()
+        return run_cli(self.directory, *line.split(), *more, binary=self.binary, **self.variables).strip()
 
     def read(self, line: str) -> Any:
         return json.loads(self.run(f"{line} -o json"))
 
-    def start_node(self, node: int, muster: str, config_file: str = "cluster.toml") -> None:
-        with (self.work / f"node-{node}.log").open("ab") as log:
-            command = [muster, "server", "--config", config_file, "--node", str(node)]
-            self.nodes[node] = subprocess.Popen(command, cwd=self.work, stdout=log, stderr=log)
-
-    def start(self) -> None:
-        for node in NODES:
-            self.start_node(node, self.muster)
-        self.until("the cluster responds", lambda: bool(self.run("tenant list")))
-
-    def until(self, what: str, holds: Callable[[], bool]) -> None:
-        end = time.monotonic() + 60
-        last_error = None
-        while time.monotonic() < end:
-            for node, process in self.nodes.items():
-                if process.poll() is not None:
-                    log = (self.work / f"node-{node}.log").read_text()[-2000:]
-                    raise RuntimeError(f"node {node} exited with code {process.returncode}:\n{log}")
-            try:
-                if holds():
-                    return
-            except (RuntimeError, OSError, subprocess.TimeoutExpired) as error:
-                last_error = error
-            time.sleep(0.2)
-        raise RuntimeError(f"timed out after a minute waiting until {what}") from last_error
-
-    def stop(self, *nodes: int, kill: bool) -> None:
-        processes = [self.nodes.pop(node) for node in nodes]
-        for process in processes:
-            process.send_signal(signal.SIGKILL if kill else signal.SIGTERM)
-        for process in processes:
-            try:
-                process.wait(60)
-            finally:
-                process.kill()
+    def set_up(self) -> None:
+        super().set_up()
+        self.wait_until(lambda: self.run("tenant list"), "the cluster responds")
 
     def jobs(self, tenant: str) -> list[dict[str, Any]]:
         listed: list[dict[str, Any]] = json.loads(self.run(f"job list --tenant {tenant} --limit 100000 -o json"))
@@ -176,23 +122,22 @@ class Cluster:
         }.items():
             found[name] = json.loads(self.run(f"{line} -o json"))
         found["commands"] = {f"{line} --tenant shop -o json": self.read(line) for line in commands}
-        (self.work / f"{form}.json").write_text(json.dumps(found, sort_keys=True))
+        (self.directory / f"{form}.json").write_text(json.dumps(found, sort_keys=True))
 
 
 @contextlib.contextmanager
 def running_cluster(muster: str, tables: str = "") -> Iterator[Cluster]:
     """Starts a cluster and its application in a temporary directory. `tables` is appended to the configuration."""
-    app = http.server.ThreadingHTTPServer(("127.0.0.1", PORT), App)
+    app = http.server.ThreadingHTTPServer(("127.0.0.1", free_port()), App)
     threading.Thread(target=app.serve_forever, daemon=True).start()
     with tempfile.TemporaryDirectory() as name:
-        cluster = Cluster(muster, Path(name))
-        config(cluster.work, tables)
+        work = Path(name)
+        tables = config(work, app.server_port) + tables
+        cluster = Cluster(work, len(NODES), tables, name="released", listeners=(), binary=muster)
+        cluster.variables["MUSTER_TENANT"] = "shop"
         cluster.run("backup keygen backup.key")
-        try:
-            cluster.start()
+        with cluster:
             yield cluster
-        finally:
-            cluster.stop(*cluster.nodes, kill=True)
 
 
 def settings(cluster: Cluster) -> None:
@@ -211,7 +156,7 @@ def settings(cluster: Cluster) -> None:
 
 def jobs(cluster: Cluster) -> None:
     one = cluster.run
-    binary = cluster.work / "picture.png"
+    binary = cluster.directory / "picture.png"
     binary.write_bytes(bytes(range(256)))
     one("job enqueue ok --payload", '{"b": 12, "a": [true, null]}')
     one("job enqueue ok --queue mail --key order-17 --priority critical --payload", '{"to":"Jürgen"}')
@@ -226,7 +171,7 @@ def jobs(cluster: Cluster) -> None:
         one("job enqueue gone --queue strict --ordering-key account:17 --ordering strict --payload", str(number))
     dead = one("job enqueue gone --payload", '"dies twice"')
     one(f"job cancel {one('job enqueue nobody')}")
-    cluster.until("the jobs have finished", cluster.settled)
+    cluster.wait_until(cluster.settled, "the jobs have finished")
     one(f"job redrive {dead}")
 
 
@@ -271,7 +216,7 @@ def automation(cluster: Cluster, name: str) -> list[str]:
     run(f"job enqueue ok --wait-for {name}.paid:order-7")
     run(f"event publish {name}.paid --key order-7 --metadata region=eu-1 --payload 7")
 
-    (cluster.work / "workflow.toml").write_text(WORKFLOW)
+    (cluster.directory / "workflow.toml").write_text(WORKFLOW)
     workflow = run("workflow run workflow.toml").split()[0]
 
     # The batch stays open, because finished batches expire regardless of the retention rules.
@@ -297,7 +242,7 @@ def attempts(cluster: Cluster, name: str) -> None:
     run(f"{fetch(cluster, f'{name}.split')} --result 2 --child ok=1 --child nobody=2")
 
     for job in (timeout, crash):
-        cluster.until(f"job {job} is dead", functools.partial(has_state, cluster, job, "dead"))
+        cluster.wait_until(functools.partial(has_state, cluster, job, "dead"), f"job {job} is dead")
     run(f"dead redrive --group {cluster.read(f'job get {crash}')['group']}")
 
 
@@ -307,7 +252,7 @@ def has_state(cluster: Cluster, job: str, state: str) -> bool:
 
 def busy_batches(cluster: Cluster) -> None:
     """Runs the workload of `busy` in open batches."""
-    (cluster.work / "payloads").write_text("".join(f"{number}\n" for number in range(50)))
+    (cluster.directory / "payloads").write_text("".join(f"{number}\n" for number in range(50)))
     for tenant in ("shop", "docs"):
         batch = cluster.run(f"batch open --tenant {tenant}")
         for options in ("--queue mail", "--ordering-key k1", "--limit-key stripe:1"):
@@ -319,7 +264,7 @@ def main() -> None:
     # Releases 0.1 and 0.2 report the same version, but only 0.2 has workflows.
     is_0_2 = subprocess.run([muster, "workflow", "--help"], capture_output=True, check=False).returncode == 0
     with running_cluster(muster) as cluster:
-        work = cluster.work
+        work = cluster.directory
         commands = []
         if is_0_2:
             cluster.run("history set --keep any=forever")
@@ -327,7 +272,7 @@ def main() -> None:
         settings(cluster)
         for form in ("stopped", "killed"):
             if form == "killed":
-                cluster.start()
+                cluster.set_up()
                 cluster.run("backup create")
             jobs(cluster)
             if is_0_2:
@@ -336,7 +281,7 @@ def main() -> None:
             if form == "stopped":
                 cluster.run("backup create")
             (busy_batches if is_0_2 else busy)(cluster)
-            cluster.until("the jobs have finished", cluster.settled)
+            cluster.wait_until(cluster.settled, "the jobs have finished")
             cluster.record(form, commands)
             # Let the log archive, which is written every second, catch up.
             time.sleep(3)

@@ -1,24 +1,22 @@
 #!/usr/bin/env python3
 """Tests a rolling upgrade from release 0.2 or 0.3 with real binaries, under load.
 
-  tests/released/mixed.py OLD NEW
+  PYTHONPATH=tests/harness tests/released/mixed.py OLD NEW
 
 OLD is the binary of the earlier release, and NEW is the binary under test. The client is OLD throughout.
 """
 
 import contextlib
 import http.client
-import json
 import os
 import sys
 import threading
-import urllib.error
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import make
-from make import NODES, PORT, Cluster
+from make import NODES, Cluster
+from muster_harness import HttpError
 
 STACK_TRACE = 'Traceback (most recent call last):\n  File "app.py", line 17, in charge\nValueError: declined'
 # The configuration of the new binary, which evicts every job that it can. Earlier releases reject that setting.
@@ -31,116 +29,102 @@ DEBOUNCE_WITH_MAX_WAIT = {
 }
 
 
-class CallError(RuntimeError):
-    """A node rejected a call or did not respond."""
-
-
-def call(node: int, method: str, **message: Any) -> Any:
-    """Calls one node over HTTP, for example with the method `JobService/Enqueue`."""
-    url = f"http://127.0.0.1:{PORT + node}/muster.v1.{method}"
-    headers = {"content-type": "application/json", "muster-tenant": "shop"}
-    try:
-        with urllib.request.urlopen(
-            urllib.request.Request(url, json.dumps(message).encode(), headers), timeout=30
-        ) as response:
-            return json.load(response)
-    except urllib.error.HTTPError as error:
-        raise CallError(f"{method} on node {node}: {error.read().decode()}") from error
-    except (OSError, http.client.HTTPException) as error:
-        raise CallError(f"{method} on node {node}: {error}") from error
-
-
 def require(condition: object, failure: str) -> None:
     if not condition:
         raise AssertionError(failure)
 
 
-def fail_with_stack_trace(node: int, kind: str) -> Any:
+def fail_with_stack_trace(cluster: Cluster, node: int, kind: str) -> Any:
     """Runs a job that fails with a stack trace, and returns its stored error."""
-    call(node, "JobService/Enqueue", job={"kind": kind, "maxAttempts": 1})
-    job = call(node, "WorkerService/FetchJobs", kinds=[{"kind": kind}])["jobs"][0]
+    cluster.call("JobService/Enqueue", node, job={"kind": kind, "maxAttempts": 1})
+    job = cluster.call("WorkerService/FetchJobs", node, kinds=[{"kind": kind}])["jobs"][0]
     failed = {"error": {"class": "ValueError", "message": "declined", "details": STACK_TRACE}}
-    call(node, "WorkerService/ReportAttempt", report={"jobId": job["id"], "fence": job["fence"], "failed": failed})
-    return call(node, "JobService/GetJob", id=job["id"])["job"]["error"]
+    cluster.call(
+        "WorkerService/ReportAttempt", node, report={"jobId": job["id"], "fence": job["fence"], "failed": failed}
+    )
+    return cluster.call("JobService/GetJob", node, id=job["id"])["job"]["error"]
 
 
-def is_supported(node: int, method: str, **message: Any) -> bool:
+def is_supported(cluster: Cluster, node: int, method: str, **message: Any) -> bool:
     """Returns false if the call is rejected until the cluster has been upgraded."""
     try:
-        call(node, method, **message)
-    except CallError as error:
+        cluster.call(method, node, **message)
+    except HttpError as error:
         if "muster cluster upgrade" not in str(error):
             raise
         return False
     return True
 
 
-def check_features_of_0_3(node: int, name: str, *, active: bool) -> None:
-    error = fail_with_stack_trace(node, f"{name}.charge")
+def check_features_of_0_3(cluster: Cluster, node: int, name: str, *, active: bool) -> None:
+    error = fail_with_stack_trace(cluster, node, f"{name}.charge")
     expected = {"class": "ValueError", "message": "declined"} | ({"details": STACK_TRACE} if active else {})
     require(error == expected, f"node {node} stored {error}")
-    supported = is_supported(node, "JobService/Enqueue", job=DEBOUNCE_WITH_MAX_WAIT)
+    supported = is_supported(cluster, node, "JobService/Enqueue", job=DEBOUNCE_WITH_MAX_WAIT)
     require(supported == active, f"node {node} supports unique.max_wait: {supported}")
 
 
-def check_features_of_0_4(node: int, name: str, *, active: bool) -> None:
+def check_features_of_0_4(cluster: Cluster, node: int, name: str, *, active: bool) -> None:
     """Loses a job with its worker, and then reports that its handler's process crashed."""
     kind = f"{name}.suspect"
     fetch = {"kinds": [{"kind": kind}], "confirmsStarts": True}
-    call(node, "JobService/Enqueue", job={"kind": kind, "maxAttempts": 1, "maxCrashes": 2})
-    call(node, "WorkerService/FetchJobs", leaseFor="1s", **fetch)
-    job = call(node, "WorkerService/FetchJobs", **fetch)["jobs"][0]
+    cluster.call("JobService/Enqueue", node, job={"kind": kind, "maxAttempts": 1, "maxCrashes": 2})
+    cluster.call("WorkerService/FetchJobs", node, leaseFor="1s", **fetch)
+    job = cluster.call("WorkerService/FetchJobs", node, **fetch)["jobs"][0]
     require(job.get("suspect", False) == active, f"node {node} leased {job}")
     lease = {"jobId": job["id"], "fence": job["fence"]}
-    supported = is_supported(node, "WorkerService/ConfirmStart", **lease)
+    supported = is_supported(cluster, node, "WorkerService/ConfirmStart", **lease)
     require(supported == active, f"node {node} supports ConfirmStart: {supported}")
-    call(node, "WorkerService/ReportAttempt", report={**lease, "failed": {"crashed": True}})
-    dead = call(node, "JobService/GetJob", id=job["id"])["job"]
+    cluster.call("WorkerService/ReportAttempt", node, report={**lease, "failed": {"crashed": True}})
+    dead = cluster.call("JobService/GetJob", node, id=job["id"])["job"]
     require(dead.get("crashes") == (2 if active else 1), f"node {node} stored {dead}")
 
 
-def store_step(node: int) -> None:
+def store_step(cluster: Cluster, node: int) -> None:
     """Stores a step of a job of the kind `durable`, and hands the job back."""
-    call(node, "JobService/Enqueue", job={"kind": "durable"})
-    job = call(node, "WorkerService/FetchJobs", kinds=[{"kind": "durable"}])["jobs"][0]
+    cluster.call("JobService/Enqueue", node, job={"kind": "durable"})
+    job = cluster.call("WorkerService/FetchJobs", node, kinds=[{"kind": "durable"}])["jobs"][0]
     lease = {"jobId": job["id"], "fence": job["fence"]}
-    call(node, "WorkerService/KeepStep", step=STEP, **lease)
-    call(node, "WorkerService/ReportAttempt", report={**lease, "preempted": {}})
+    cluster.call("WorkerService/KeepStep", node, step=STEP, **lease)
+    cluster.call("WorkerService/ReportAttempt", node, report={**lease, "preempted": {}})
 
 
-def check_job_with_old_step_suspends(node: int) -> None:
-    job = call(node, "WorkerService/FetchJobs", kinds=[{"kind": "durable"}])["jobs"][0]
+def check_job_with_old_step_suspends(cluster: Cluster, node: int) -> None:
+    job = cluster.call("WorkerService/FetchJobs", node, kinds=[{"kind": "durable"}])["jobs"][0]
     lease = {"jobId": job["id"], "fence": job["fence"]}
-    call(node, "WorkerService/OpenSteps", steps=[{"name": "go", "signal": {"number": 1}}], **lease)
+    cluster.call("WorkerService/OpenSteps", node, steps=[{"name": "go", "signal": {"number": 1}}], **lease)
     suspended = {"steps": [{"name": "go", "signalNumber": 1}]}
-    report = call(node, "WorkerService/ReportAttempt", report={**lease, "suspended": suspended})
+    report = cluster.call("WorkerService/ReportAttempt", node, report={**lease, "suspended": suspended})
     require(report["state"] == "JOB_STATE_BLOCKED", f"the suspension led to {report}")
-    call(node, "JobService/SignalJob", id=job["id"], name="go")
-    resumed = call(node, "WorkerService/FetchJobs", kinds=[{"kind": "durable"}])["jobs"][0]
+    cluster.call("JobService/SignalJob", node, id=job["id"], name="go")
+    resumed = cluster.call("WorkerService/FetchJobs", node, kinds=[{"kind": "durable"}])["jobs"][0]
     # A step of an older release gets its position when the job records another step.
     is_kept = job["steps"] == [STEP] and resumed["steps"] == [{**STEP, "position": 1}]
     require(is_kept, f"the job was leased as {job}, and then as {resumed}")
 
 
-def enqueue_backlog(node: int) -> list[str]:
+def enqueue_backlog(cluster: Cluster, node: int) -> list[str]:
     """Enqueues jobs that wait until after the upgrade, and returns their ids."""
     jobs = [{"kind": "backlog", "idempotencyKey": f"backlog-{number}"} for number in range(200)]
-    return [call(node, "JobService/Enqueue", job=job)["job"]["id"] for job in jobs]
+    return [cluster.call("JobService/Enqueue", node, job=job)["job"]["id"] for job in jobs]
 
 
-def count_jobs(node: int, field: str) -> int:
-    return int(call(node, "ClusterService/GetStatus")["backlog"].get(field, 0))
+def count_jobs(cluster: Cluster, node: int, field: str) -> int:
+    return int(cluster.call("ClusterService/GetStatus", node)["backlog"].get(field, 0))
 
 
 def check_backlog_is_evicted_and_runs(cluster: Cluster, ids: list[str]) -> None:
     # The cluster has other live jobs, so only a low number of resident jobs proves that these jobs are cold.
-    cluster.until(
-        "most of the backlog is cold", lambda: all(count_jobs(node, "residentJobs") < len(ids) / 2 for node in NODES)
+    cluster.wait_until(
+        lambda: all(count_jobs(cluster, node, "residentJobs") < len(ids) / 2 for node in NODES),
+        "most of the backlog is cold",
     )
     for expected in ids:
-        job = call(1, "WorkerService/FetchJobs", kinds=[{"kind": "backlog"}])["jobs"][0]
+        job = cluster.call("WorkerService/FetchJobs", 1, kinds=[{"kind": "backlog"}])["jobs"][0]
         require(job["id"] == expected, f"expected job {expected}, but leased {job}")
-        call(1, "WorkerService/ReportAttempt", report={"jobId": job["id"], "fence": job["fence"], "succeeded": {}})
+        cluster.call(
+            "WorkerService/ReportAttempt", 1, report={"jobId": job["id"], "fence": job["fence"], "succeeded": {}}
+        )
 
 
 class Upgrade:
@@ -163,12 +147,13 @@ class Upgrade:
         while not self.load_stopped.wait(0.1):
             turn += 1
             job = {"kind": "many", "queue": "mail", "orderingKey": f"k{turn % 5}", "maxCrashes": 20}
-            with self.load_lock, contextlib.suppress(CallError):
-                self.acknowledged.add(call(NODES[turn % len(NODES)], "JobService/Enqueue", job=job)["job"]["id"])
+            with self.load_lock, contextlib.suppress(OSError, http.client.HTTPException):
+                node = NODES[turn % len(NODES)]
+                self.acknowledged.add(self.cluster.call("JobService/Enqueue", node, job=job)["job"]["id"])
 
     def replicas_agree(self) -> bool:
         """Returns whether all nodes are at the same log index. Fails if their states differ there."""
-        statuses = [call(node, "ClusterService/GetStatus") for node in NODES]
+        statuses = [self.cluster.call("ClusterService/GetStatus", node) for node in NODES]
         states = [(status.get("appliedIndex"), status.get("stateHash")) for status in statuses]
         if not all(index and state_hash and index == states[0][0] for index, state_hash in states):
             return False
@@ -177,14 +162,14 @@ class Upgrade:
 
     def await_agreement(self) -> None:
         with self.load_lock:
-            self.cluster.until("all nodes have applied the same entries", self.replicas_agree)
+            self.cluster.wait_until(self.replicas_agree, "all nodes have applied the same entries")
 
     def restart(self, node: int, *, kill: bool = False) -> None:
         self.cluster.stop(node, kill=kill)
         if node in self.upgraded:
-            self.cluster.start_node(node, self.new, NEW_CONFIG)
+            self.cluster.start(node, binary=self.new, config=NEW_CONFIG)
         else:
-            self.cluster.start_node(node, self.cluster.muster)
+            self.cluster.start(node)
         self.await_agreement()
 
     def replace(self, node: int) -> None:
@@ -198,7 +183,7 @@ class Upgrade:
             self.cluster.run(f"cluster transfer-leader {node}")
             return False
 
-        self.cluster.until(f"node {node} is the leader", leads)
+        self.cluster.wait_until(leads, f"node {node} is the leader")
 
     def exercise(self, name: str, leader: int) -> None:
         """Uses the existing features with the given leader, and checks every replica."""
@@ -206,7 +191,7 @@ class Upgrade:
         self.lead(leader)
         # Use the leader first, so that its version validates the requests.
         order = sorted(NODES, key=lambda node: node != leader)
-        self.cluster.env["MUSTER_ADDRESS"] = ",".join(f"http://127.0.0.1:{PORT + node}" for node in order)
+        self.cluster.variables["MUSTER_ADDRESS"] = ",".join(map(self.cluster.url, order))
         make.automation(self.cluster, name)
         make.attempts(self.cluster, name)
         self.cluster.run(f"schedule create {name}.often many --every 2s")
@@ -218,13 +203,13 @@ class Upgrade:
         self.verify_audit_chain()
 
     def check_old_behaviour(self, node: int, name: str) -> None:
-        check_features_of_0_3(node, name, active=not self.is_from_0_2)
-        check_features_of_0_4(node, name, active=False)
-        require(count_jobs(node, "coldJobs") == 0, f"node {node} evicted jobs before the upgrade")
+        check_features_of_0_3(self.cluster, node, name, active=not self.is_from_0_2)
+        check_features_of_0_4(self.cluster, node, name, active=False)
+        require(count_jobs(self.cluster, node, "coldJobs") == 0, f"node {node} evicted jobs before the upgrade")
 
     def verify_audit_chain(self) -> None:
         for node in NODES:
-            chain = call(node, "AuditService/VerifyAudit")
+            chain = self.cluster.call("AuditService/VerifyAudit", node)
             require(
                 int(chain["number"]) > 1 and not chain.get("fault") and not chain.get("more"),
                 f"audit chain on node {node}: {chain}",
@@ -232,8 +217,8 @@ class Upgrade:
 
     def roll(self) -> None:
         self.exercise("old", leader=1)
-        store_step(1)
-        self.backlog = enqueue_backlog(1)
+        store_step(self.cluster, 1)
+        self.backlog = enqueue_backlog(self.cluster, 1)
         self.acknowledged.update(self.backlog)
         self.replace(1)
         self.exercise("old-leader", leader=2)
@@ -250,10 +235,10 @@ class Upgrade:
     def check_result(self) -> None:
         check_backlog_is_evicted_and_runs(self.cluster, self.backlog)
         for node in NODES:
-            check_features_of_0_3(node, "upgraded", active=True)
-            check_features_of_0_4(node, "upgraded", active=True)
-        check_job_with_old_step_suspends(1)
-        self.cluster.until("the jobs have finished", self.cluster.settled)
+            check_features_of_0_3(self.cluster, node, "upgraded", active=True)
+            check_features_of_0_4(self.cluster, node, "upgraded", active=True)
+        check_job_with_old_step_suspends(self.cluster, 1)
+        self.cluster.wait_until(self.cluster.settled, "the jobs have finished")
         succeeded = {job["id"] for job in self.cluster.jobs("shop") if job["state"] == "succeeded"}
         require(self.acknowledged, "no job was acknowledged")
         require(self.acknowledged <= succeeded, f"missing or unsuccessful jobs: {self.acknowledged - succeeded}")
@@ -267,8 +252,8 @@ def main() -> None:
         sys.exit(__doc__)
     old, new = map(os.path.abspath, sys.argv[1:])
     with make.running_cluster(old, "\n[raft]\nstate_hash_every = 8\n") as cluster, ThreadPoolExecutor(1) as pool:
-        config = (cluster.work / "cluster.toml").read_text()
-        (cluster.work / NEW_CONFIG).write_text(config.replace("[store]\n", '[store]\nresident = "0B"\n'))
+        config = (cluster.directory / "cluster.toml").read_text()
+        (cluster.directory / NEW_CONFIG).write_text(config.replace("[store]\n", '[store]\nresident = "0B"\n'))
         make.settings(cluster)
         make.jobs(cluster)
         upgrade = Upgrade(cluster, new)

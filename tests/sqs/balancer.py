@@ -5,7 +5,7 @@ import select
 import socket
 import socketserver
 import threading
-from typing import Any, Self
+from typing import Any
 
 from cluster import Cluster
 
@@ -27,7 +27,7 @@ class Balancer(socketserver.ThreadingTCPServer):
         self._node = cluster.leader()
         self._lock = threading.Lock()
 
-    def __enter__(self) -> Self:
+    def __enter__(self) -> "Balancer":
         threading.Thread(target=self.serve_forever, args=[0.05]).start()
         return self
 

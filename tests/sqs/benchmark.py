@@ -12,12 +12,13 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import psutil
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from cluster import Cluster, port_of
-from harness import TIMEOUT
+from cluster import Cluster
+from muster_harness import TIMEOUT
 from tenant import Tenant
 
 BATCH = 10
@@ -33,7 +34,7 @@ class Caller:
         cluster, self.key = tenant.cluster, tenant.key
         self.endpoint = cluster.endpoint(node)
         self.sqs_connection = http.client.HTTPConnection("127.0.0.1", cluster.sqs_ports[node], timeout=TIMEOUT)
-        self.api_connection = http.client.HTTPConnection("127.0.0.1", port_of(cluster.addresses[node]), timeout=TIMEOUT)
+        self.api_connection = http.client.HTTPConnection("127.0.0.1", cluster.ports["api"][node], timeout=TIMEOUT)
         credentials = Credentials(self.key["AWS_ACCESS_KEY_ID"], self.key["AWS_SECRET_ACCESS_KEY"])
         self.signer = SigV4Auth(credentials, "sqs", "us-east-1")
 
@@ -86,8 +87,8 @@ def native_round(caller: Caller) -> int:
 
 
 def cpu_seconds(cluster: Cluster) -> float:
-    lines = [Path(f"/proc/{node.pid}/stat").read_text().rpartition(")")[2].split() for node in cluster.nodes.values()]
-    return sum(int(fields[11]) + int(fields[12]) for fields in lines) / os.sysconf("SC_CLK_TCK")
+    times = [psutil.Process(node.pid).cpu_times() for node in cluster.nodes.values()]
+    return sum(each.user + each.system for each in times)
 
 
 def cost(tenant: Tenant, run_round: Callable[[Caller], int], jobs: int) -> float:

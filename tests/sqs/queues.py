@@ -2,12 +2,12 @@
 
 import json
 from collections.abc import Callable, Iterable
-from typing import Any, Self
+from typing import Any
 
 import pytest
 from botocore.exceptions import ClientError
 
-from harness import eventually
+from muster_harness import eventually
 
 COUNTS = [f"ApproximateNumberOfMessages{suffix}" for suffix in ("", "NotVisible", "Delayed")]
 
@@ -35,7 +35,7 @@ class Queue:
         self.arn = f"arn:aws:sqs:us-east-1:000000000000:{name}"
 
     @classmethod
-    def create(cls, sqs: Any, name: str, dead_letters: "Queue | None" = None, **attributes: str) -> Self:
+    def create(cls, sqs: Any, name: str, dead_letters: "Queue | None" = None, **attributes: str) -> "Queue":
         """Creates a queue whose received messages stay invisible for longer than any test runs.
 
         With `dead_letters`, a message moves to that queue when its first receive expires.

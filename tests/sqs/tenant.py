@@ -8,7 +8,7 @@ import boto3
 from botocore.config import Config
 
 from cluster import Cluster
-from harness import TIMEOUT
+from muster_harness import TIMEOUT, request
 
 #: Environment variables, as `muster key create --sqs` prints them.
 Key = dict[str, str]
@@ -42,7 +42,7 @@ class Tenant:
 
     def cli(self, *arguments: str) -> Any:
         """Runs a command in this tenant, and returns its JSON output."""
-        return json.loads(self.cluster.cli(*arguments, "--output", "json", MUSTER_TENANT=self.name) or "null")
+        return self.cluster.json(*arguments, MUSTER_TENANT=self.name)
 
     def create_key(self, role: str) -> Key:
         output = self.cluster.cli("key", "create", "--role", role, "--name", role, "--sqs", MUSTER_TENANT=self.name)
@@ -52,7 +52,11 @@ class Tenant:
         return connect(self.cluster.endpoint(node), key or self.key, self.cluster.ca, **options)
 
     def call(self, method: str, key: Key | None = None, **body: Any) -> tuple[int, Any]:
-        return self.cluster.call(method, body, (key or self.key)["MUSTER_KEY"], self.name)
+        """Calls a method of the native API, such as `WorkerService/FetchJobs`. Returns the status and the response."""
+        secret = (key or self.key)["MUSTER_KEY"]
+        headers = {"content-type": "application/json", "authorization": f"Bearer {secret}", "muster-tenant": self.name}
+        status, response = request(f"{self.cluster.url(1)}/muster.v1.{method}", headers, json.dumps(body).encode())
+        return status, json.loads(response)
 
     def jobs(self, queue: str) -> Any:
         return self.cli("job", "list", "--queue", queue, "--limit", "1000")

@@ -9,7 +9,7 @@ import pytest
 from botocore.exceptions import ClientError, SSLError
 
 from cluster import Cluster
-from harness import eventually
+from muster_harness import eventually
 from operations import every_operation
 from queues import Queue, bodies, error_of
 from tenant import Tenant, connect, key_id
@@ -80,7 +80,7 @@ def test_api_key_as_access_key_id_is_rejected_and_not_echoed(cluster, tenant, qu
 @pytest.mark.parametrize(("sign", "problem"), [(-1, "Signature expired"), (1, "Signature not yet current")])
 def test_clocks_must_agree_within_15_minutes(tenant, queue, monkeypatch, sign, problem):
     def send(minutes):
-        time = datetime.datetime.now(datetime.UTC) + datetime.timedelta(minutes=sign * minutes)
+        time = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(minutes=sign * minutes)
         with monkeypatch.context() as patch:
             patch.setattr("botocore.auth.get_current_datetime", lambda: time)
             Queue(tenant.client(), queue.name).send(f"{minutes} minutes")
@@ -102,7 +102,7 @@ def test_revocation_ends_a_long_poll_and_applies_on_all_nodes(cluster, tenant, q
         assert not poll.done()
         tenant.cli("key", "revoke", key_id(key))
         assert poll.result()["Code"] == "InvalidClientTokenId"
-    for node in cluster.nodes:
+    for node in cluster.ids:
         # A receive waits until the node has applied every acknowledged entry.
         Queue(tenant.client(node=node), queue.name).receive()
         assert rejected_send(tenant.client(key, node), queue)["Code"] == "InvalidClientTokenId"

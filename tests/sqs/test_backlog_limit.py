@@ -1,7 +1,7 @@
 """A full backlog throttles sends, but not the consumers that empty it."""
 
 from cluster import Cluster
-from harness import eventually
+from muster_harness import eventually
 from queues import Queue
 from tenant import Tenant
 

@@ -6,8 +6,8 @@ from xml.etree import ElementTree
 
 import pytest
 
-from cluster import Cluster, port_of, request
-from harness import WorkerProcess
+from cluster import Cluster
+from muster_harness import environment, request, run
 from queues import Queue, bodies, error_of
 from tenant import Tenant
 
@@ -60,7 +60,7 @@ def test_request_can_have_8_mib(cluster, tenant, queue):
         "authorization": f"AWS4-HMAC-SHA256 {credential}",
         "content-length": str(8 * MIB + 1),
     }
-    status, body = request(cluster.sqs_ports[1], "POST", "/", b"", headers)
+    status, body = request(cluster.endpoint(1), headers, b"")
     assert (status, json.loads(body)["__type"]) == (413, "com.amazonaws.sqs#RequestEntityTooLargeException")
 
 
@@ -72,11 +72,11 @@ def test_request_that_is_rejected_while_it_is_sent_gets_a_response(tenant, api, 
     body = b" " * (32 * MIB)
     if api == "sqs":
         headers["x-amz-target"] = "AmazonSQS.SendMessage"
-        _, response = request(cluster.sqs_ports[1], "POST", "/", body, headers)
+        _, response = request(cluster.endpoint(1), headers, body)
         assert b"MissingAuthenticationToken" in response
     else:
         headers["authorization"] = f"Bearer {tenant.key['MUSTER_KEY']}"
-        _, response = request(port_of(cluster.addresses[1]), "POST", "/muster.v1.JobService/Enqueue", body, headers)
+        _, response = request(f"{cluster.url(1)}/muster.v1.JobService/Enqueue", headers, body)
         assert b"REQUEST_TOO_LARGE" in response
 
 
@@ -89,21 +89,19 @@ def test_message_can_have_1_mib(queue):
 
 
 @pytest.mark.parametrize(
-    ("method", "path", "body"), [("POST", "/", b"Action=ListQueues"), ("GET", "/?Action=ListQueues", b"")]
+    ("path", "body"), [("/", b"Action=ListQueues"), ("/?Action=ListQueues", None)], ids=["POST", "GET"]
 )
-def test_query_request_gets_an_xml_error(cluster, method, path, body):
+def test_query_request_gets_an_xml_error(cluster, path, body):
     headers = {"content-type": "application/x-www-form-urlencoded"}
-    status, response = request(cluster.sqs_ports[1], method, path, body, headers)
+    status, response = request(cluster.endpoint(1) + path, headers, body)
     assert status == 400
     assert "not the Query protocol" in ElementTree.fromstring(response).findtext("{*}Error/{*}Message")
 
 
 @pytest.mark.slow_install
-def test_query_client_reports_the_error(cluster, tenant, tmp_path):
-    python, program = os.environ["SQS_QUERY_PYTHON"], ["-c", QUERY_CLIENT, cluster.endpoint(1)]
-    with WorkerProcess(tmp_path, python=python, program=program, **tenant.key) as client:
-        assert client.wait() == 0
-        assert "Upgrade to an AWS SDK from November 2023 or later" in client.log()
+def test_query_client_reports_the_error(cluster, tenant):
+    output = run(os.environ["SQS_QUERY_PYTHON"], "-c", QUERY_CLIENT, cluster.endpoint(1), env=environment(**tenant.key))
+    assert "Upgrade to an AWS SDK from November 2023 or later" in output
 
 
 def test_api_is_available_only_after_the_upgrade(tmp_path):
@@ -117,8 +115,7 @@ def test_api_is_available_only_after_the_upgrade(tmp_path):
 
         assert_unavailable()
         cluster.arguments = ()
-        for node in cluster.nodes:
-            cluster.kill(node)
+        cluster.kill(*cluster.ids)
         cluster.start_stopped_nodes()
         assert_unavailable()
 

@@ -2,7 +2,6 @@
 
 import json
 import os
-import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -10,18 +9,13 @@ from pathlib import Path
 import pytest
 
 from balancer import Balancer
-from harness import TIMEOUT, WorkerProcess, environment, eventually
+from cluster import start_client
+from muster_harness import environment, eventually, run
 from queues import Queue, bodies, numbers
 from tenant import connect
 
 HERE = Path(__file__).parent
 BODIES = numbers(20)
-
-
-def run(*command, **variables):
-    result = subprocess.run(command, env=environment(**variables), capture_output=True, text=True, timeout=TIMEOUT)
-    assert result.returncode == 0, result.stderr
-    return result.stdout
 
 
 def done(directory):
@@ -60,9 +54,9 @@ def test_celery(tenant, tmp_path):
         # Celery creates its queue, so it needs the administrator's key.
         variables = {**tenant.key, "AWS_ENDPOINT_URL_SQS": balancer.endpoint, "PYTHONPATH": str(HERE)}
         program = ["-m", "celery", "--app", "celery_tasks", "worker", "--concurrency", "2", "--loglevel", "info"]
-        with WorkerProcess(tmp_path, program=program, **variables) as worker:
+        with start_client(tmp_path, sys.executable, *program, **variables) as worker:
             worker.wait_for_log(" ready.")
-            run(sys.executable, HERE / "celery_tasks.py", *BODIES, **variables)
+            run(sys.executable, HERE / "celery_tasks.py", *BODIES, env=environment(**variables))
             assert_sent_once_and_deleted(tenant, balancer, "celery", len(BODIES))
             assert done(tmp_path) == BODIES
 
@@ -72,10 +66,10 @@ def test_sqs_consumer(tenant, tmp_path):
     with Balancer(tenant.cluster, fatal_send=10) as balancer:
         variables = {**tenant.create_key("application"), "AWS_ENDPOINT_URL_SQS": balancer.endpoint}
         program, url = HERE / "consumer" / "main.js", f"{balancer.endpoint}/000000000000/orders"
-        with WorkerProcess(tmp_path, "consume", url, python="node", program=[program], **variables):
-            run("node", program, "send", url, BODIES[0], **variables)
+        with start_client(tmp_path, "node", program, "consume", url, **variables):
+            run("node", program, "send", url, BODIES[0], env=environment(**variables))
             eventually(lambda: done(tmp_path))
-            run("node", program, "send", url, *BODIES[1:], **variables)
+            run("node", program, "send", url, *BODIES[1:], env=environment(**variables))
             assert_sent_once_and_deleted(tenant, balancer, "orders", len(BODIES))
             assert done(tmp_path) == BODIES
 
@@ -86,7 +80,7 @@ def test_aws_cli(tenant):
 
         def aws(*arguments):
             variables = {**tenant.key, "AWS_ENDPOINT_URL_SQS": balancer.endpoint}
-            return json.loads(run(os.environ["SQS_AWS_CLI"], "sqs", *arguments, **variables) or "{}")
+            return json.loads(run(os.environ["SQS_AWS_CLI"], "sqs", *arguments, env=environment(**variables)) or "{}")
 
         url = aws("create-queue", "--queue-name", "orders", "--attributes", "VisibilityTimeout=3600")["QueueUrl"]
         for body in numbers(3):

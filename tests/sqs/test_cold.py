@@ -3,7 +3,7 @@
 import pytest
 
 from cluster import Cluster
-from harness import eventually
+from muster_harness import eventually
 from queues import Queue, bodies, numbers
 
 COUNT = 50

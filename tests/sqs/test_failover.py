@@ -6,7 +6,7 @@ import pytest
 from botocore.exceptions import ConnectionClosedError
 from botocore.httpsession import URLLib3Session
 
-from harness import eventually
+from muster_harness import eventually
 from queues import Queue, bodies, numbers
 
 
@@ -70,7 +70,7 @@ def test_queues_visibility_and_move_tasks_survive(cluster, tenant, failure):
     sqs.start_message_move_task(SourceArn=dead.arn, MaxNumberOfMessagesPerSecond=1)
     task = eventually(lambda: (task := dead.move_task())["ApproximateNumberOfMessagesMoved"] and task)
     assert task["Status"] == "RUNNING"
-    for node in [leader] if failure == "leader" else cluster.nodes:
+    for node in [leader] if failure == "leader" else cluster.ids:
         cluster.kill(node)
     if failure == "all nodes":
         cluster.start_stopped_nodes()
@@ -132,6 +132,5 @@ def test_stopping_node_ends_long_polls_without_an_error(cluster, tenant, queue):
         poll = threads.submit(client.receive_message, QueueUrl=queue.url, WaitTimeSeconds=20)
         # The poll is the first use of its key.
         eventually(lambda: all(key["used_at"] for key in tenant.cli("key", "list")))
-        cluster.nodes[node].terminate()
-        cluster.nodes[node].wait()
+        cluster.stop(node)
         assert not poll.result().get("Messages")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness import eventually
+from muster_harness import eventually
 from queues import Queue, bodies, error_of
 
 
@@ -42,7 +42,7 @@ def test_order_holds_after_the_visibility_expires(queue):
 def test_receive_with_the_same_attempt_id_returns_the_same_messages(cluster, tenant, queue):
     first = queue.receive(ReceiveRequestAttemptId="first")
     assert bodies(first) == ["a1", "b1"]
-    for node in cluster.nodes:
+    for node in cluster.ids:
         assert Queue(tenant.client(node=node), queue.name).receive(ReceiveRequestAttemptId="first") == first
     assert queue.receive(ReceiveRequestAttemptId="second") == []
     queue.delete(*first)

@@ -1,8 +1,7 @@
 """Messages are jobs: the commands, limits and workers of the native API apply to them."""
 
-import os
-
-from harness import WorkerProcess, eventually
+from cluster import start_client
+from muster_harness import eventually
 from queues import bodies, error_of, numbers
 
 ATTRIBUTES = {
@@ -89,7 +88,7 @@ def test_quota_throttles_sends_and_rejects_whole_batches(tenant, queue):
 def test_command_worker_processes_a_message(cluster, tenant, queue, tmp_path):
     queue.send("plain text")
     program = ["worker", "run", "orders", "--address", cluster.address, "--tenant", tenant.name, "--", "tee", "body"]
-    with WorkerProcess(tmp_path, python=os.environ["MUSTER_BIN"], program=program, **tenant.create_key("worker")):
+    with start_client(tmp_path, cluster.binary, *program, **tenant.create_key("worker")):
         eventually(lambda: tenant.states("orders") == ["succeeded"])
     assert (tmp_path / "body").read_text() == "plain text"
     assert queue.receive() == []

@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness import eventually
+from muster_harness import eventually
 from tenant import Tenant
 
 

@@ -4,7 +4,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster import Cluster
-from harness import eventually
+from muster_harness import eventually
 from queues import Queue, bodies, numbers
 from tenant import Tenant
 
@@ -17,7 +17,7 @@ def test_idle_long_polls_add_no_log_entries(tmp_path):
     with Cluster(tmp_path) as cluster, ThreadPoolExecutor(3 * POLLS_PER_NODE) as threads:
         tenant = Tenant(cluster)
         Queue.create(tenant.sqs, "orders")
-        clients = [tenant.client(node=node, max_pool_connections=POLLS_PER_NODE) for node in cluster.nodes]
+        clients = [tenant.client(node=node, max_pool_connections=POLLS_PER_NODE) for node in cluster.ids]
         queues = [Queue(client, "orders") for client in clients]
 
         def poll_all(seconds):

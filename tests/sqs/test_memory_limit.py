@@ -11,7 +11,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from cluster import Cluster
-from harness import TIMEOUT, eventually
+from muster_harness import TIMEOUT, eventually
 from queues import Queue
 from tenant import Tenant
 

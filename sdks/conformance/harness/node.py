@@ -12,12 +12,12 @@ from google.protobuf.message import Message
 
 from muster._proto import admin_pb2, jobs_pb2
 from muster._proto import workers_pb2 as pb
+from muster_harness import TIMEOUT, eventually
 
 from .durable import opened
 from .faults import Fault, Loss, Rejection
 from .listener import Listener
 from .session import Session
-from .waiting import TIMEOUT, eventually
 
 _MESSAGE_BYTES_MAX = 20 << 20
 
@@ -80,8 +80,8 @@ class Node(grpc.GenericRpcHandler):
     def next_session(self) -> Session:
         """Waits for a newer session than the last one returned, on which the worker has sent a frame."""
         self._returned = eventually(
-            "the worker opens a session",
             lambda: next((at for at, item in enumerate(self.sessions, 1) if at > self._returned and item.frames), None),
+            "the worker opens a session",
         )
         return self.sessions[self._returned - 1]
 

@@ -1,7 +1,6 @@
 """Runs a client's test program and collects its events."""
 
 import json
-import os
 import subprocess
 import threading
 from collections.abc import Mapping, Sequence
@@ -9,17 +8,12 @@ from pathlib import Path
 from typing import Any
 
 from muster._proto import workers_pb2 as pb
+from muster_harness import TIMEOUT, environment, eventually
 
 from .jobs import Instruction, job
 from .session import Session
-from .waiting import TIMEOUT, eventually
 
 Event = dict[str, Any]
-
-
-def environment(variables: Mapping[str, str]) -> dict[str, str]:
-    """Returns the environment of a child process, without the caller's own Muster settings."""
-    return {name: value for name, value in os.environ.items() if not name.startswith("MUSTER_")} | dict(variables)
 
 
 class Program:
@@ -31,7 +25,7 @@ class Program:
             self.process = subprocess.Popen(
                 command,
                 cwd=log.parent,
-                env=environment(variables),
+                env=environment(**variables),
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=stderr,
@@ -52,7 +46,7 @@ class Program:
 
     def event(self, name: str, job: pb.LeasedJob | None = None) -> Event:
         """Waits for the first event with this name."""
-        return eventually(f"the program prints {name}", lambda: next(iter(self.printed(name, job)), None))
+        return eventually(lambda: next(iter(self.printed(name, job)), None), f"the program prints {name}")
 
     def start(self, session: Session, *instructions: Instruction, **fields: Any) -> pb.LeasedJob:
         """Leases a job to a worker, and waits until its handler has started."""
@@ -72,7 +66,7 @@ class Program:
     def outcome(self, number: int) -> Event:
         """Waits for the outcome of an enqueue."""
         return eventually(
-            f"enqueue {number} returns", lambda: next((item for item in self.events if item["number"] == number), None)
+            lambda: next((item for item in self.events if item["number"] == number), None), f"enqueue {number} returns"
         )
 
     def result(self, number: int) -> Event:
@@ -82,7 +76,7 @@ class Program:
             events = self.printed("result") + self.printed("failed")
             return next((event for event in events if event["number"] == number), None)
 
-        return eventually(f"the result of job {number} arrives", find)
+        return eventually(find, f"the result of job {number} arrives")
 
     def enqueue(self, **request: object) -> Event:
         return self.outcome(self.submit(**request))
@@ -92,7 +86,7 @@ class Program:
 
     def wait_for_end_of_output(self) -> None:
         """Waits until the program and all processes that it started have exited."""
-        eventually("no process of the program is left", lambda: not self._reader.is_alive())
+        eventually(lambda: not self._reader.is_alive(), "no process of the program is left")
 
     def close(self) -> None:
         """Kills the program, and prints its last output for the report of a failed test."""

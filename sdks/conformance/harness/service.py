@@ -5,10 +5,12 @@ import os
 import signal
 import time
 from collections.abc import Callable, Iterable
-from pathlib import Path
+
+import psutil
+
+from muster_harness import eventually
 
 from .program import Event, Program
-from .waiting import eventually
 
 #: Seconds. The long pause exceeds the default session TTL of 10 seconds, and the short one does not.
 _LONG_PAUSE, _SHORT_PAUSE = 13, 3
@@ -16,14 +18,7 @@ _LONG_PAUSE, _SHORT_PAUSE = 13, 3
 
 def _process_tree(root: int) -> list[int]:
     """Returns the id of a process and those of its descendants."""
-    parents = {}
-    for path in Path("/proc").glob("[0-9]*/stat"):
-        with contextlib.suppress(OSError, IndexError):
-            parents[int(path.parent.name)] = int(path.read_bytes().rpartition(b")")[2].split()[1])
-    tree = [root]
-    for pid in tree:
-        tree.extend(child for child, parent in parents.items() if parent == pid)
-    return tree
+    return [root, *(child.pid for child in psutil.Process(root).children(recursive=True))]
 
 
 def _send(pids: Iterable[int], number: signal.Signals) -> None:
@@ -63,7 +58,7 @@ class Service:
             assert program.process.poll() is None, f"{self.name} exited with status {program.process.returncode}"
             return len(program.printed("started")) > count
 
-        eventually(f"{self.name} starts a job", started)
+        eventually(started, f"{self.name} starts a job")
 
     def _handler_process(self) -> list[int]:
         """Returns the process of the latest job, unless it has exited."""

@@ -9,10 +9,10 @@ from typing import Any
 import grpc
 
 from muster._proto import workers_pb2 as pb
+from muster_harness import eventually
 
 from .faults import SESSION_CLOSED, Rejection
 from .jobs import job
-from .waiting import eventually
 
 
 class Session:
@@ -71,7 +71,7 @@ class Session:
 
     def report(self, leased: pb.LeasedJob) -> pb.AttemptReport:
         """Waits for the report of an attempt."""
-        return eventually(f"attempt {leased.fence} is reported", lambda: self.reported(leased))
+        return eventually(lambda: self.reported(leased), f"attempt {leased.fence} is reported")
 
     def outcome(self, leased: pb.LeasedJob) -> str:
         return str(self.report(leased).WhichOneof("outcome"))
@@ -85,9 +85,9 @@ class Session:
         assert self.run(job()).HasField("succeeded")
 
     def expect_credits(self, total: int) -> None:
-        eventually(f"the worker has granted {total} credits", lambda: self.credits >= total)
+        eventually(lambda: self.credits >= total, f"the worker has granted {total} credits")
         assert self.credits == total
 
     def expect_flag(self, name: str) -> None:
         """Waits for a frame with the flag `quiet` or `bye`."""
-        eventually(f"the worker sends {name}", lambda: any(getattr(frame, name) for frame in self.frames))
+        eventually(lambda: any(getattr(frame, name) for frame in self.frames), f"the worker sends {name}")

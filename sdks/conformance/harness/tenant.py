@@ -9,9 +9,9 @@ from google.protobuf.message import Message
 
 from muster._proto import admin_pb2, events_pb2
 from muster._proto import jobs_pb2 as pb
+from muster_harness import TIMEOUT, eventually
 
 from .durable import Operation, json_payload
-from .waiting import TIMEOUT, eventually
 
 M = TypeVar("M", bound=Message)
 
@@ -61,11 +61,11 @@ class Tenant:
             is_past = after is None or any(step.name == after and step.position for step in job.timeline)
             return job if job.suspended and is_past else None
 
-        return eventually(f"job {job_id} is suspended", poll)
+        return eventually(poll, f"job {job_id} is suspended")
 
     def finished(self, job_id: str) -> pb.Job:
         return eventually(
-            f"job {job_id} has finished", lambda: job if (job := self.get(job_id)).HasField("ended_at") else None
+            lambda: job if (job := self.get(job_id)).HasField("ended_at") else None, f"job {job_id} has finished"
         )
 
     def result(self, job_id: str) -> Any:

@@ -7,12 +7,11 @@ import shlex
 
 import pytest
 
-from harness.cluster import Cluster
 from harness.jobs import TENANT
 from harness.node import Node
 from harness.program import Program
 from harness.vectors import VECTORS
-from harness.waiting import TIMEOUT
+from muster_harness import TIMEOUT, Cluster
 
 
 def pytest_addoption(parser):
@@ -48,7 +47,7 @@ def seed():
 
 @pytest.fixture
 def cluster(tmp_path):
-    with contextlib.closing(Cluster(tmp_path)) as cluster:
+    with Cluster(tmp_path) as cluster:
         yield cluster
 
 

@@ -10,8 +10,8 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from harness.cluster import result_of
 from harness.jobs import do
+from harness.results import finished, result_of
 from harness.service import FAULTS, Service
 
 SLOTS, PREFETCH = 4, 1
@@ -67,7 +67,7 @@ def test_every_job_succeeds_in_one_completed_run(cluster, start_program, program
     rng = random.Random(seed)
     # One reported failure makes a job dead. The faults are crashes, and may hit the same job many times.
     cluster.cli("queue", "set", "default", "--max-attempts", "1", "--max-crashes", "100")
-    start = partial(start_program, address=",".join(cluster.addresses.values()), tenant="default", timeout=CALL_TIMEOUT)
+    start = partial(start_program, address=cluster.address, tenant="default", timeout=CALL_TIMEOUT)
     start_worker = partial(start, "work", slots=SLOTS, prefetch=PREFETCH, drain=DRAIN_SECONDS)
     producers = [start("produce", command=command) for command in programs.values()]
     services = [Service(name, partial(start_worker, command=command)) for name, command in programs.items()]
@@ -79,11 +79,9 @@ def test_every_job_succeeds_in_one_completed_run(cluster, start_program, program
         feeding = threads.submit(feed, rng, producers, services, stop)
         try:
             list(threads.map(inject, services, [plan[:half] for plan in plans]))
-            for node in cluster.addresses:
-                cluster.kill(node)
+            cluster.kill(*cluster.ids)
             time.sleep(pytestconfig.getoption("outage"))
-            for node in cluster.addresses:
-                cluster.start(node)
+            cluster.start(*cluster.ids)
             list(threads.map(inject, services, [plan[half:] for plan in plans]))
         finally:
             stop.set()
@@ -92,7 +90,7 @@ def test_every_job_succeeds_in_one_completed_run(cluster, start_program, program
     for producer, number, instructions in feeding.result():
         outcome = producer.outcome(number)
         assert (outcome["event"], outcome.get("existed")) == ("enqueued", False), outcome
-        jobs.append((cluster.finished(outcome["id"]), instructions))
+        jobs.append((finished(cluster, outcome["id"]), instructions))
     for service in services:
         service.programs[-1].process.terminate()
     for service in services:
@@ -107,7 +105,7 @@ def test_every_job_succeeds_in_one_completed_run(cluster, start_program, program
     # An enqueue that was applied twice would add a job, and a success that was applied twice would add a child.
     children = sum(do("child") in instructions for _, instructions in jobs)
     for kind, count in (("script", len(jobs)), ("noop", children)):
-        assert len(cluster.cli("job", "list", "--kind", kind, "--limit", str(count + 1))) == count, kind
+        assert len(cluster.json("job", "list", "--kind", kind, "--limit", str(count + 1))) == count, kind
     ends = Counter(attempt["end"] for job, _ in jobs for attempt in job["attemptHistory"])
     print(f"{len(jobs)} jobs; attempts: {dict(ends)}")
     assert sum(ends.values()) > len(jobs), "the faults interrupted no job"

@@ -5,7 +5,7 @@ from base64 import b64decode, b64encode
 
 import pytest
 
-from harness.waiting import eventually
+from muster_harness import eventually
 
 # Both are larger than a Zstandard block, and than the tenant's payload limit unless they are compressed.
 DOCUMENT = [f"Zoë's order {number % 5000}" for number in range(80_000)]
@@ -14,7 +14,7 @@ BINARY = bytes(range(256)) * 6000
 
 @pytest.mark.parametrize("encrypted", [False, True], ids=["plain", "encrypted"])
 def test_worker_reads_compressed_payloads_of_every_producer(cluster, launch, programs, keyring, encrypted):
-    address = ",".join(cluster.addresses.values())
+    address = cluster.address
     settings = {"tenant": "default", "keyring": keyring if encrypted else None}
     worker = launch("work", address, **settings)
 
@@ -22,7 +22,7 @@ def test_worker_reads_compressed_payloads_of_every_producer(cluster, launch, pro
         count = len(worker.printed("started"))
         outcome = producer.enqueue(kind="compressed", compress=True, **payload)
         assert outcome["event"] == "enqueued", outcome
-        eventually("the job starts", lambda: len(worker.printed("started")) > count)
+        eventually(lambda: len(worker.printed("started")) > count, "the job starts")
         return b64decode(worker.printed("started")[count]["payload"])
 
     for program in programs.values():

@@ -1,23 +1,21 @@
 """Durable functions, against a real node. Each test has its own tenant, and a worker with a single slot."""
 
-import contextlib
 from pathlib import Path
 
 import grpc
 import pytest
 
-from harness.cluster import Cluster
 from harness.durable import child, op, timer
 from harness.tenant import Tenant
-from harness.waiting import eventually
 from muster._proto import jobs_pb2 as pb
+from muster_harness import Cluster, eventually
 
 
 @pytest.fixture(scope="module")
 def address(tmp_path_factory):
-    with contextlib.closing(Cluster(tmp_path_factory.mktemp("durable"), size=1)) as cluster:
+    with Cluster(tmp_path_factory.mktemp("durable"), size=1) as cluster:
         cluster.cli("tenant", "create", "ready")
-        yield cluster.addresses[1]
+        yield cluster.address.removeprefix("http://")
 
 
 @pytest.fixture
@@ -39,7 +37,7 @@ def tenant(channel, work):
 
 
 def wait_until_entered(gate):
-    eventually("the handler reaches `block`", Path(f"{gate}.entered").exists)
+    eventually(Path(f"{gate}.entered").exists, "the handler reaches `block`")
 
 
 def child_of(job, name):

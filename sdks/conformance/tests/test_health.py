@@ -1,21 +1,17 @@
 """Blocked workers and the health endpoint: rules 22 and 24."""
 
-import contextlib
-import http.client
-
-from harness.cluster import free_ports
 from harness.faults import NO_LEADER
 from harness.jobs import do, job
-from harness.waiting import TIMEOUT, eventually
+from muster_harness import eventually, free_port, request
 
 
 def expect_recovery(worker, session, credits):
     """Waits until the worker has either replaced its handlers' process or exited with an error."""
-    eventually("the worker recovers", lambda: worker.process.poll() is not None or session.credits >= credits)
+    eventually(lambda: worker.process.poll() is not None or session.credits >= credits, "the worker recovers")
     if worker.process.poll() is None:
         probe = job()
         session.lease(probe)
-        eventually("the worker responds", lambda: worker.process.poll() is not None or session.reported(probe))
+        eventually(lambda: worker.process.poll() is not None or session.reported(probe), "the worker responds")
         if session.reported(probe) and session.outcome(probe) == "succeeded":
             return
     assert worker.exit_status() != 0
@@ -74,51 +70,49 @@ def test_rule_22_abandoned_attempts_are_reported_when_they_change(node, connect,
 
     expected = [(held.id, held.fence, held.tenant, held.kind, 1)]
     session.stop(held, "LEASE_LOST")
-    eventually("the abandoned attempt is reported", lambda: abandoned_lists(session) != [])
+    eventually(lambda: abandoned_lists(session) != [], "the abandoned attempt is reported")
     session.round_trip()
     assert abandoned_lists(session) == [expected]
 
     session.close()
     successor = node.next_session()
-    eventually("the new session receives the list", lambda: abandoned_lists(successor) != [])
+    eventually(lambda: abandoned_lists(successor) != [], "the new session receives the list")
     gate.touch()
-    eventually("the list is cleared", lambda: len(abandoned_lists(successor)) > 1)
+    eventually(lambda: len(abandoned_lists(successor)) > 1, "the list is cleared")
     assert abandoned_lists(successor) == [expected, []]
 
 
 def status(address, path):
     """Returns the status of a health check, or `None` if nothing listens yet. A failed check must give a reason."""
-    with contextlib.closing(http.client.HTTPConnection(address, timeout=TIMEOUT)) as connection:
-        try:
-            connection.request("GET", path)
-        except ConnectionRefusedError:
-            return None
-        response = connection.getresponse()
-        assert response.status != 503 or response.read().strip()
-        return response.status
+    try:
+        code, reason = request(f"http://{address}{path}")
+    except ConnectionRefusedError:
+        return None
+    assert code != 503 or reason.strip()
+    return code
 
 
 def test_rule_24_worker_is_ready_only_while_it_takes_jobs(node, launch, gate):
-    address = f"127.0.0.1:{free_ports(1)[0]}"
+    address = f"127.0.0.1:{free_port()}"
     node.hello.always = NO_LEADER
     worker = launch("work", health=address)
-    eventually("the worker is live without a session", lambda: status(address, "/live") == 200)
+    eventually(lambda: status(address, "/live") == 200, "the worker is live without a session")
     assert (status(address, "/ready"), status(address, "/other")) == (503, 404)
 
     node.hello.always = None
     session = node.next_session()
-    eventually("the worker is ready", lambda: status(address, "/ready") == 200)
+    eventually(lambda: status(address, "/ready") == 200, "the worker is ready")
 
     worker.start(session, do("hold", str(gate)))
     worker.process.terminate()
-    eventually("the draining worker is not ready", lambda: status(address, "/ready") == 503)
+    eventually(lambda: status(address, "/ready") == 503, "the draining worker is not ready")
     assert status(address, "/live") == 200
 
 
 def test_rule_24_blocked_worker_is_not_ready(connect, gate):
-    address = f"127.0.0.1:{free_ports(1)[0]}"
+    address = f"127.0.0.1:{free_port()}"
     worker, session = connect(health=address)
     worker.start(session, do("block", str(gate)))
-    eventually("the blocked worker is not ready", lambda: status(address, "/ready") == 503)
+    eventually(lambda: status(address, "/ready") == 503, "the blocked worker is not ready")
     gate.touch()
-    eventually("the worker is ready again", lambda: status(address, "/ready") == 200)
+    eventually(lambda: status(address, "/ready") == 200, "the worker is ready again")

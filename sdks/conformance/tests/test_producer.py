@@ -1,11 +1,11 @@
 """The producer rules."""
 
-import socket
 import uuid
 from collections.abc import Iterable
 
 from harness.faults import NO_LEADER, Loss, Rejection
 from muster._proto.jobs_pb2 import JobSpec, Payload
+from muster_harness import free_port
 
 JOB = {"kind": "pay", "json": {"order": 17}}
 SUSPENDED = Rejection("FAILED_PRECONDITION", "TENANT_SUSPENDED")
@@ -51,10 +51,7 @@ def test_producer_3_not_done_only_if_no_attempt_can_have_arrived(node, launch):
 
 
 def test_producer_3_not_done_if_no_node_is_reachable(launch):
-    # A socket that is bound but does not listen refuses connections.
-    with socket.socket() as closed:
-        closed.bind(("127.0.0.1", 0))
-        outcome = launch("produce", f"127.0.0.1:{closed.getsockname()[1]}", timeout=2).enqueue(**JOB)
+    outcome = launch("produce", f"127.0.0.1:{free_port()}", timeout=2).enqueue(**JOB)
     assert outcome["event"] == "not_done"
 
 

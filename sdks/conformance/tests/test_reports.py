@@ -6,7 +6,7 @@ import time
 import pytest
 
 from harness.jobs import do, job, next_attempt
-from harness.waiting import eventually
+from muster_harness import eventually
 
 
 def lines(session):
@@ -47,13 +47,13 @@ def test_rule_05_last_checkpoint_is_resent(node, connect, gate):
     expected = {running.fence: b"2", failed.fence: b"3"}
     first.lease(running, failed)
     first.report(failed)
-    eventually("the checkpoints arrive", lambda: checkpoints(first) == expected)
+    eventually(lambda: checkpoints(first) == expected, "the checkpoints arrive")
     node.disconnect()
 
     second = node.next_session()
     second.report(failed)
     assert checkpoints(second).get(failed.fence) == b"3"
-    eventually("the checkpoints are resent", lambda: checkpoints(second) == expected)
+    eventually(lambda: checkpoints(second) == expected, "the checkpoints are resent")
 
 
 @pytest.mark.parametrize(
@@ -68,11 +68,11 @@ def test_rule_06_pending_reports_are_split_into_frames(node, connect, count, ins
     first.lease(*jobs)
     for leased in jobs[::50]:
         first.report(leased)
-    eventually("all jobs are reported", lambda: len(first.reports) == count)
+    eventually(lambda: len(first.reports) == count, "all jobs are reported")
     # The next session has all reports to send at once, and they exceed what a node accepts in one frame.
     node.disconnect()
     second = node.next_session()
-    eventually("all reports are resent", lambda: len(second.reports) == count or node.sessions[-1] is not second)
+    eventually(lambda: len(second.reports) == count or node.sessions[-1] is not second, "all reports are resent")
     assert len({report.fence for report in second.reports}) == count, "the worker lost its session"
     sizes = [frame.ByteSize() for frame in second.frames]
     assert sum(sizes) > 20 << 20
@@ -84,7 +84,7 @@ def test_rule_13_updates_are_merged_into_one_round_per_second(connect, gate):
     updates = [[do("heartbeat"), do("progress", n), do("log", str(n)), do("sleep", 10)] for n in range(1, 101)]
     leased_at = time.monotonic()
     session.lease(job(*(step for update in updates for step in update), do("hold", str(gate))))
-    eventually("the last line arrives", lambda: "100" in lines(session))
+    eventually(lambda: "100" in lines(session), "the last line arrives")
     assert len(session.notes) <= 2 + (time.monotonic() - leased_at)
     assert lines(session) == [str(n) for n in range(1, 101)]
     assert max(note.progress.done for note in session.notes) == 100
@@ -96,7 +96,7 @@ def test_rule_13_no_job_is_starved_by_the_updates_of_others(connect):
     jobs = [job(*[do("checkpoint", "x", repeat=60_000), do("sleep", 500)] * 240) for _ in range(100)]
     session.lease(*jobs)
     fences = {leased.fence for leased in jobs}
-    eventually("every job has sent a checkpoint", lambda: {note.fence for note in session.notes} == fences)
+    eventually(lambda: {note.fence for note in session.notes} == fences, "every job has sent a checkpoint")
     assert not session.reports
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from harness.faults import NO_LEADER, SESSION_CLOSED, Loss, Rejection
 from harness.jobs import TENANT, do, job
-from harness.waiting import eventually
+from muster_harness import eventually
 
 # For tests in which the TTL must elapse. It leaves a worker on a slow machine 4 s for each status request.
 SHORT_TTL = 6
@@ -59,7 +59,7 @@ def test_rule_03_frames_continue_while_a_handler_blocks_the_runtime(node, connec
     def is_punctual():
         return any(b - a < 1.1 * SHORT_TTL / 3 for a, b in itertools.pairwise(session.arrivals[first:]))
 
-    eventually("two frames arrive within a third of the TTL", is_punctual)
+    eventually(is_punctual, "two frames arrive within a third of the TTL")
     gate.touch()
     assert session.outcome(running) == "succeeded"
 
@@ -108,8 +108,8 @@ def test_rule_11_job_continues_while_a_silent_node_responds_to_polls(node, peer,
     if status == "denied":
         node.get_status.always = peer.get_status.always = Rejection("PERMISSION_DENIED", "PERMISSION_DENIED")
     eventually(
-        "the worker polls after a whole TTL of silence",
         lambda: node.get_status.arrivals[-1] > expiry + 0.1 or bool(worker.printed("ended")),
+        "the worker polls after a whole TTL of silence",
     )
     session.stop(running, "CANCEL")
     assert worker.event("ended", running)["stop"] == "cancel"
@@ -139,7 +139,7 @@ def test_rule_16_worker_moves_to_another_node_and_finishes_its_jobs(node, peer, 
     assert not any(frame.bye for frame in old.frames)
     gate.touch()
     old.expect_flag("bye")
-    assert eventually("the job is reported", lambda: old.reported(running) or new.reported(running)).HasField(
+    assert eventually(lambda: old.reported(running) or new.reported(running), "the job is reported").HasField(
         "succeeded"
     )
     new.round_trip()

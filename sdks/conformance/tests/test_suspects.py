@@ -4,7 +4,7 @@ import time
 
 from harness.faults import LEASE_LOST, NO_LEADER, Loss
 from harness.jobs import do, job
-from harness.waiting import eventually
+from muster_harness import eventually
 
 ALONE = {"suspect": True, "isolation": "ISOLATION_WORKER"}
 
@@ -21,7 +21,7 @@ def test_rule_20_suspects_wait_for_their_confirmations_without_delaying_other_jo
     node.confirm_start.responds.clear()
     suspects = [job(suspect=True), job(suspect=True)]
     session.lease(*suspects)
-    eventually("both confirmations are in flight", lambda: node.confirmed() == {item.fence for item in suspects})
+    eventually(lambda: node.confirmed() == {item.fence for item in suspects}, "both confirmations are in flight")
     session.round_trip()
     assert not any(worker.printed("started", suspect) for suspect in suspects)
     node.confirm_start.responds.set()
@@ -76,7 +76,7 @@ def test_rule_20_unconfirmed_suspect_can_be_cancelled_or_handed_back(node, conne
     node.confirm_start.always = NO_LEADER
     cancelled, unstarted = job(suspect=True), job(suspect=True)
     session.lease(cancelled, unstarted)
-    eventually("both confirmations are in flight", lambda: len(node.confirmed()) == 2)
+    eventually(lambda: len(node.confirmed()) == 2, "both confirmations are in flight")
     session.stop(cancelled, "CANCEL")
     assert session.outcome(cancelled) == "cancelled"
     worker.process.terminate()

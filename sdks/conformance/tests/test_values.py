@@ -8,8 +8,8 @@ import json
 import random
 from decimal import Decimal
 
-from harness.cluster import result_of
 from harness.jobs import do
+from harness.results import finished, result_of
 from harness.values import EDGE_CASES, generate
 
 GENERATED = 60
@@ -48,7 +48,7 @@ def arrived(sent, received, route):
 
 
 def test_values_of_every_producer_arrive_as_documented(cluster, launch, command, programs, seed):
-    address = ",".join(cluster.addresses.values())
+    address = cluster.address
     worker = next(name for name in programs if programs[name] == command)
     launch("work", address, tenant="default", slots=16, echo=True)
     clients = {name: launch("produce", address, command=programs[name], tenant="default") for name in programs}
@@ -60,7 +60,7 @@ def test_values_of_every_producer_arrive_as_documented(cluster, launch, command,
             assert outcome["event"] == "invalid", case
             return
         assert outcome["event"] == "enqueued", case
-        job = cluster.finished(outcome["id"])
+        job = finished(cluster, outcome["id"])
 
         if worker == "python" and has_lone_surrogate(value):
             assert (job["state"], job["error"]["class"]) == ("JOB_STATE_DEAD", "ResultInvalid"), case

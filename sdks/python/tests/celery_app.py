@@ -9,8 +9,9 @@ from pathlib import Path
 from celery import Celery, Task, chord, signals
 from celery.backends.base import KeyValueStoreBackend
 from celery.exceptions import Reject
-from harness import eventually
 from kombu import Exchange, Queue
+
+from muster_harness import eventually
 
 BACKEND = "muster.celery:Backend"
 

@@ -3,9 +3,9 @@
 import json
 
 import celery_app
-from harness import TIMEOUT, WorkerProcess
-
 import muster
+from harness import WorkerProcess
+from muster_harness import TIMEOUT
 
 WAIT = {"timeout": TIMEOUT, "interval": 0.02}
 PATIENT = {"timeout": TIMEOUT, "attempt_timeout": TIMEOUT, "lease": "10m"}

@@ -3,7 +3,9 @@ import os
 import uuid
 
 import pytest
-from harness import TIMEOUT, Cluster, WorkerProcess
+
+from harness import WorkerProcess
+from muster_harness import TIMEOUT, Cluster
 from postgres import Postgres
 
 pytest_plugins = ["pytest_muster"]
@@ -57,6 +59,8 @@ def start_worker(app, cluster, queue, tmp_path):
 @pytest.fixture(scope="session")
 def postgres(cluster):
     """A database with the default outbox table and a running relay."""
+    if "MUSTER_POSTGRES_BIN" not in os.environ:
+        pytest.skip("needs PostgreSQL, which scripts/sdk-python installs")
     with Postgres() as postgres:
         postgres.create_outbox()
         with postgres.relay(cluster):

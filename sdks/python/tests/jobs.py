@@ -14,9 +14,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
-from harness import eventually
-
 import muster
+from muster_harness import eventually
 
 app = muster.App()
 log = logging.getLogger("jobs")

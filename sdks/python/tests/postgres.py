@@ -9,7 +9,9 @@ import tempfile
 from pathlib import Path
 
 import psycopg
-from harness import TIMEOUT, environment, eventually, free_ports, run_cli
+
+from harness import environment
+from muster_harness import TIMEOUT, eventually, free_port, run_cli
 
 NOBODY = 65534
 
@@ -21,22 +23,23 @@ class Postgres:
         programs = Path(os.environ["MUSTER_POSTGRES_BIN"])
         # PostgreSQL does not run as root, and another user cannot enter pytest's temporary directories.
         self._directory = Path(tempfile.mkdtemp(prefix="muster-postgres-"))
-        options = {"cwd": self._directory, "stdout": subprocess.DEVNULL}
+        # On macOS, PostgreSQL does not start without a valid locale.
+        options = {"cwd": self._directory, "env": environment(LC_ALL="C"), "stdout": subprocess.DEVNULL}
         if os.getuid() == 0:
             os.chown(self._directory, NOBODY, NOBODY)
             options |= {"user": NOBODY, "group": NOBODY, "extra_groups": []}
         initdb = [programs / "initdb", "-Ddata", "-Upostgres", "-Atrust", "-EUTF8", "--no-locale", "--no-sync"]
         subprocess.run(initdb, check=True, timeout=TIMEOUT, **options)
-        [self.port] = free_ports(1)
+        self.port = free_port()
         self.url = f"postgresql://postgres@127.0.0.1:{self.port}/postgres"
         command = [programs / "postgres", "-Ddata", "-F", "-h127.0.0.1", f"-p{self.port}", "-k", ""]
         self._process = subprocess.Popen(command, **options)
 
         def ready():
             assert self._process.poll() is None, "PostgreSQL exited"
-            return subprocess.call([programs / "pg_isready", "--quiet", "--dbname", self.url]) == 0
+            return self.execute("SELECT 1")
 
-        eventually(ready)
+        eventually(ready, ignore=(psycopg.OperationalError,))
         return self
 
     def __exit__(self, *_):

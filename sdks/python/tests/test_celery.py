@@ -12,18 +12,19 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 
-import celery_app
 import pytest
 from celery import chord, group
 from celery.exceptions import ChordError, TaskRevokedError
 from celery.result import GroupResult
-from celery_site import PATIENT, WAIT, Site, outcomes, runs, started
-from harness import TESTS, TIMEOUT, Cluster, WorkerProcess, environment, eventually, free_ports, is_alive, run_cli
 from kombu.exceptions import OperationalError
 
+import celery_app
 import muster
+from celery_site import PATIENT, WAIT, Site, outcomes, runs, started
+from harness import TESTS, WorkerProcess, environment, is_alive
 from muster._proto import jobs_pb2
 from muster.celery import Unsupported, _outages
+from muster_harness import TIMEOUT, Cluster, eventually, free_port, run_cli
 
 
 @pytest.fixture(scope="module")
@@ -284,7 +285,7 @@ def test_unsupported_features_and_bad_settings_raise(site):
     with pytest.raises(muster.InvalidArgument, match="visibility_timeout: unknown option"):
         celery_app.create_app({"visibility_timeout": 60}).send_task("add")
     with pytest.raises(OperationalError, match="NO_NODE_REACHABLE"):
-        celery_app.create_app({"address": f"127.0.0.1:{free_ports(1)[0]}", "timeout": 0.1}).send_task("add")
+        celery_app.create_app({"address": f"127.0.0.1:{free_port()}", "timeout": 0.1}).send_task("add")
 
 
 def test_shutdown_finishes_running_tasks_and_hands_back_reserved_ones(site, queue, tmp_path):
@@ -314,6 +315,10 @@ def test_lease_is_renewed_until_the_worker_is_killed(site, queue, tmp_path):
     with site.worker("--queues", queue, "--concurrency=1", lease=6):
         pids = eventually(lambda: started(tmp_path))
         eventually(renewed)
+    # Celery's pool processes exit with their parent only on Linux.
+    if sys.platform != "linux":
+        for pid in filter(is_alive, pids):
+            os.kill(pid, signal.SIGKILL)
     eventually(lambda: not any(map(is_alive, pids)))
     (tmp_path / "release").touch()
     with site.worker("--queues", queue, "--concurrency=1"):
@@ -330,7 +335,7 @@ def test_leader_kill_loses_no_encrypted_task_while_the_pool_forks(tmp_path):
             eventually(lambda: started(tmp_path))
             assert running.info == {"done": 1}
             chains = [(site.add.s(number, 1) | site.add.s(1))() for number in range(5)]
-            cluster.kill(cluster.json("cluster", "status")["leader_id"])
+            cluster.kill(cluster.leader())
             chains += [(site.add.s(number, 1) | site.add.s(1))() for number in range(5, 10)]
             (tmp_path / "release").touch()
             assert [chain.get(**WAIT) for chain in chains] == list(range(2, 12))

@@ -2,8 +2,9 @@
 
 import pytest
 from celery.exceptions import TaskRevokedError
+
 from celery_site import PATIENT, WAIT, Site
-from harness import Cluster, eventually
+from muster_harness import Cluster, eventually
 
 EVICT_ALL = '[store]\nresident = "0B"\n[server.checkpoint]\npause_max = "100ms"'
 

@@ -2,13 +2,13 @@
 
 import os
 
-import jobs
 import pytest
 import zstandard
-from harness import TIMEOUT
 
+import jobs
 import muster
 from muster._compression import decompress
+from muster_harness import TIMEOUT
 
 
 def test_payload_larger_than_the_tenant_limit(app, shared_worker):

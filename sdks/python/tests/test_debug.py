@@ -5,10 +5,10 @@ import logging
 import threading
 
 import pytest
-from harness import TIMEOUT
 
 import muster
 from muster import testing
+from muster_harness import TIMEOUT
 
 app = muster.App()
 log = logging.getLogger("debugged")

@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from datetime import datetime, timezone
 
 import pytest
-from harness import TIMEOUT
 
 import muster
 from muster import testing
 from muster._proto import jobs_pb2, workers_pb2
 from muster.testing._attempt import Execution
+from muster_harness import TIMEOUT
 
 
 @dataclass

@@ -6,12 +6,13 @@ import shutil
 import subprocess
 import sys
 
-import jobs
 import pytest
-from harness import TESTS, TIMEOUT, WorkerProcess, environment, eventually, outcomes, run_cli
 
+import jobs
 import muster
+from harness import TESTS, WorkerProcess, environment, outcomes
 from muster import testing
+from muster_harness import TIMEOUT, eventually, run_cli
 
 EXAMPLES = TESTS.parent / "examples" / "durable"
 

@@ -5,9 +5,9 @@ import uuid
 from base64 import b64decode
 
 import pytest
-from harness import TESTS
 
 import muster
+from harness import TESTS
 from muster._codec import Codec
 from muster._proto.jobs_pb2 import Payload, SignalJobResponse
 

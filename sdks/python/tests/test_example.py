@@ -9,9 +9,10 @@ import subprocess
 import sys
 
 import pytest
-from harness import TESTS, TIMEOUT, WorkerProcess, environment
 
 import muster
+from harness import TESTS, WorkerProcess, environment
+from muster_harness import TIMEOUT
 
 
 def test_example(cluster, tmp_path):

@@ -3,11 +3,12 @@
 import re
 from concurrent.futures import ThreadPoolExecutor
 
-import jobs
 import pytest
-from harness import TIMEOUT, Cluster, WorkerProcess, eventually
 
+import jobs
 import muster
+from harness import WorkerProcess
+from muster_harness import TIMEOUT, Cluster, eventually
 
 
 @pytest.fixture
@@ -18,20 +19,20 @@ def three_nodes(tmp_path):
 
 def session_node(cluster, worker):
     address = re.findall(r"Connected to (\S+)", worker.log())[-1]
-    return next(node for node in cluster.addresses if cluster.addresses[node] == address)
+    return next(node for node in cluster.ids if cluster.url(node) == address)
 
 
 def test_leader_kill_and_node_drain_lose_and_duplicate_nothing(three_nodes, tmp_path):
     cluster = three_nodes
     # Both know one node only, and must learn the others.
-    client = muster.Client(address=cluster.addresses[1], timeout=TIMEOUT)
+    client = muster.Client(address=cluster.url(1), timeout=TIMEOUT)
     client.enqueue(jobs.add.prepare(a=0))
-    with WorkerProcess(tmp_path, MUSTER_ADDRESS=cluster.addresses[1]) as worker, ThreadPoolExecutor(4) as threads:
+    with WorkerProcess(tmp_path, MUSTER_ADDRESS=cluster.url(1)) as worker, ThreadPoolExecutor(4) as threads:
         worker.wait_for_log("Connected")
         job = jobs.add.using(queue="load", max_crashes=100)
         enqueues = [threads.submit(client.enqueue, job.prepare(a=number)) for number in range(200)]
         enqueues[20].result()
-        leader = cluster.json("cluster", "status")["leader_id"]
+        leader = cluster.leader()
         cluster.kill(leader)
         handles = [enqueue.result() for enqueue in enqueues]
         assert not any(handle.existed for handle in handles)

@@ -7,9 +7,10 @@ import sys
 import threading
 
 import pytest
-from harness import TIMEOUT, environment
 
+from harness import environment
 from muster import _fork, _ops
+from muster_harness import TIMEOUT
 
 PROGRAM = """
 import asyncio, os, sys, threading

@@ -5,10 +5,10 @@ import threading
 from uuid import UUID
 
 import pytest
-from harness import TIMEOUT, eventually
 
 import muster
 from muster import testing
+from muster_harness import TIMEOUT, eventually
 
 
 @pytest.fixture

@@ -3,13 +3,13 @@
 import asyncio
 from datetime import datetime, timedelta, timezone
 
-import jobs
 import pytest
 import zstandard
-from harness import TIMEOUT, eventually
 
+import jobs
 import muster
 from muster._proto import jobs_pb2
+from muster_harness import TIMEOUT, eventually
 
 pytestmark = pytest.mark.usefixtures("app", "shared_worker")
 

@@ -4,16 +4,16 @@ import asyncio
 import contextlib
 from datetime import datetime, timezone
 
-import jobs
 import psycopg
 import pytest
 import sqlalchemy
-from harness import TIMEOUT, eventually, run_cli
 from sqlalchemy.ext import asyncio as async_sqlalchemy
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
+import jobs
 import muster
 import muster.testing
+from muster_harness import TIMEOUT, eventually, run_cli
 
 pytestmark = pytest.mark.usefixtures("shared_worker")
 

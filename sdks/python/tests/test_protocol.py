@@ -5,10 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
-from harness import TIMEOUT
 
 import muster
 from muster._proto import admin_pb2, jobs_pb2
+from muster_harness import TIMEOUT
 
 
 class Node(grpc.GenericRpcHandler):

@@ -5,10 +5,12 @@ import signal
 import socket
 import sys
 
-import jobs
-from harness import TIMEOUT, WorkerProcess, eventually, is_alive, outcomes, started
+import pytest
 
+import jobs
 import muster
+from harness import WorkerProcess, is_alive, outcomes, started
+from muster_harness import TIMEOUT, CommandError, eventually, run
 
 
 def test_process_with_an_abandoned_handler_is_replaced_after_its_other_jobs(start_worker, queue, tmp_path):
@@ -28,6 +30,7 @@ def test_process_with_an_abandoned_handler_is_replaced_after_its_other_jobs(star
     assert jobs.add.using(queue=queue, slots=3).enqueue(a=1).result(TIMEOUT) == 2
 
 
+@pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="only Linux can change the limits of another process")
 def test_worker_drains_if_it_cannot_start_a_process(start_worker, queue, tmp_path):
     worker = start_worker("--drain=5m")
     running = jobs.block.using(queue=queue).enqueue(str(tmp_path))
@@ -131,19 +134,26 @@ def test_isolated_job_does_not_inherit_an_alarm(start_worker, queue):
     assert results == [[results[0][0], 0]] * 3
 
 
-def test_worker_reaps_orphans_as_pid_1(app, cluster, queue, tmp_path):
-    namespace = ["--map-root-user", "--pid", "--kill-child", sys.executable, "-m", "muster", "work", "jobs:app"]
-    with WorkerProcess(
-        tmp_path, "-q", queue, python="unshare", program=namespace, MUSTER_ADDRESS=cluster.address
-    ) as worker:
+@pytest.fixture
+def as_pid_1():
+    """The options of a `WorkerProcess` that runs in its own PID namespace."""
+    namespace = ["--map-root-user", "--pid", "--kill-child"]
+    try:
+        run("unshare", *namespace, "true")
+    except (FileNotFoundError, CommandError) as error:
+        pytest.skip(f"needs Linux user and PID namespaces: {error}")
+    return {"python": "unshare", "program": [*namespace, sys.executable, "-m", "muster", "work"]}
+
+
+def test_worker_reaps_orphans_as_pid_1(app, cluster, queue, tmp_path, as_pid_1):
+    with WorkerProcess(tmp_path, "jobs:app", "-q", queue, **as_pid_1, MUSTER_ADDRESS=cluster.address) as worker:
         worker.wait_for_log("Connected")
         assert jobs.orphan.using(queue=queue).enqueue().result(TIMEOUT) == 1
 
 
-def test_worker_as_pid_1_exits_on_sigterm_while_it_loads_the_application(tmp_path):
+def test_worker_as_pid_1_exits_on_sigterm_while_it_loads_the_application(tmp_path, as_pid_1):
     (tmp_path / "slow.py").write_text("import os, signal\nos.kill(os.getpid(), signal.SIGTERM)\nsignal.pause()\n")
-    namespace = ["--map-root-user", "--pid", "--kill-child", sys.executable, "-m", "muster", "work", "slow:app"]
-    with WorkerProcess(tmp_path, python="unshare", program=namespace) as worker:
+    with WorkerProcess(tmp_path, "slow:app", **as_pid_1) as worker:
         assert worker.wait() == 128 + signal.SIGTERM
 
 

@@ -2,12 +2,12 @@
 
 import asyncio
 
-import jobs
 import pytest
-from harness import TIMEOUT
 
+import jobs
 import muster
 from muster import testing
+from muster_harness import TIMEOUT
 
 
 def test_handler_recognises_a_replay(app, shared_worker):

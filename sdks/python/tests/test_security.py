@@ -1,10 +1,11 @@
 """TLS, API keys and encrypted payloads."""
 
-import jobs
 import pytest
-from harness import TIMEOUT, Cluster, WorkerProcess, eventually, run_cli
 
+import jobs
 import muster
+from harness import WorkerProcess
+from muster_harness import TIMEOUT, Cluster, run_cli
 
 
 def test_tls_with_keys_and_client_certificates(tmp_path, monkeypatch):
@@ -12,9 +13,9 @@ def test_tls_with_keys_and_client_certificates(tmp_path, monkeypatch):
     run_cli(tmp_path, "tls", "issue", 1, "--host", "127.0.0.1")
     run_cli(tmp_path, "tls", "issue", "--client", "shop")
     settings = "[tls]\n[identity]\nrequired = true"
-    with Cluster(tmp_path, 1, settings, "https") as cluster:
-        eventually((tmp_path / "n1/admin.sock").exists)
-        key = run_cli(tmp_path, "admin", "init").strip()
+    with Cluster(tmp_path, 1, settings) as cluster:
+        cluster.create_admin_key()
+        key = cluster.variables["MUSTER_KEY"]
         connection = {"address": cluster.address, "ca": tmp_path / "tls/ca.pem", "timeout": TIMEOUT}
         with WorkerProcess(tmp_path, MUSTER_ADDRESS=cluster.address, MUSTER_CA="tls/ca.pem", MUSTER_KEY=key):
             assert muster.Client(**connection, key=key).enqueue(jobs.add.prepare(a=1)).result(TIMEOUT) == 2

@@ -8,10 +8,10 @@ import threading
 from datetime import datetime, timedelta, timezone
 
 import pytest
-from harness import TIMEOUT, eventually
 
 import muster
 from muster.testing import Server, ServerError
+from muster_harness import TIMEOUT, eventually
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
 pytestmark = pytest.mark.muster_server(start_time=START, timeout=TIMEOUT)

@@ -2,11 +2,11 @@
 
 import asyncio
 
-import jobs
 import pytest
-from jobs import app
 
+import jobs
 import muster
+from jobs import app
 from muster import testing
 
 

@@ -7,7 +7,9 @@ import uuid
 from datetime import datetime
 
 import pytest
-from harness import TESTS, TIMEOUT, WorkerProcess, environment, run_cli
+
+from harness import TESTS, WorkerProcess, environment
+from muster_harness import TIMEOUT, run_cli
 from spans import paths, read_spans
 
 

@@ -8,11 +8,12 @@ from uuid import UUID, uuid4
 
 import psycopg
 import pytest
-from harness import TESTS, TIMEOUT, WorkerProcess
 from pydantic import BaseModel, ConfigDict, Field, RootModel, create_model
 
 import muster
+from harness import TESTS, WorkerProcess
 from muster import _unset, testing
+from muster_harness import TIMEOUT
 
 
 class Patch(BaseModel):

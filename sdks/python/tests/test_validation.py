@@ -9,10 +9,10 @@ from decimal import Decimal
 from typing import Literal, TypedDict
 from uuid import UUID
 
-import jobs
 import pydantic
 import pytest
 
+import jobs
 import muster
 from muster import _json, testing
 

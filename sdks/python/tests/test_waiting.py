@@ -3,9 +3,9 @@
 import itertools
 from types import SimpleNamespace
 
-import jobs
 import pytest
 
+import jobs
 from muster._proto import workers_pb2 as pb
 from muster._worker import pool
 from muster._worker.processes import Limits, Process, Processes

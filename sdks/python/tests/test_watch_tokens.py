@@ -5,11 +5,11 @@ import urllib.error
 import urllib.request
 from datetime import datetime, timedelta, timezone
 
-import jobs
 import pytest
-from harness import TIMEOUT
 
+import jobs
 import muster
+from muster_harness import TIMEOUT
 
 
 def cancel_with(cluster, token):

@@ -1,10 +1,11 @@
 """Worker processes under signals, crashes and handlers that do not cooperate."""
 
-import jobs
 import pytest
-from harness import TIMEOUT, Cluster, WorkerProcess, eventually, is_alive, outcomes, started
 
+import jobs
 import muster
+from harness import WorkerProcess, is_alive, outcomes, started
+from muster_harness import TIMEOUT, Cluster, eventually
 
 
 def test_sigterm_finishes_running_jobs_and_hands_back_unstarted_ones(start_worker, queue, tmp_path):

@@ -3,11 +3,11 @@
 import asyncio
 import contextlib
 
-from harness import TIMEOUT, eventually
 from opentelemetry import trace
-from traced_jobs import app, coroutine, flaky, isolated, parent, threaded, tracer
 
 import muster
+from muster_harness import TIMEOUT, eventually
+from traced_jobs import app, coroutine, flaky, isolated, parent, threaded, tracer
 
 STATE = trace.TraceState([("vendor", "abc")])
 CALLER = trace.NonRecordingSpan(trace.SpanContext(0xABC, 0xDEF, True, trace.TraceFlags(1), STATE))

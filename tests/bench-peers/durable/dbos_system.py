@@ -10,7 +10,8 @@ from typing import Any
 import psycopg
 from dbos import DBOSClient
 
-from processes import HOST, Process, free_ports
+from muster_harness import free_port
+from processes import HOST, Process
 from system import POLL_INTERVAL, START_TIMEOUT, WORKERS, Function, System, wait_until
 
 # PostgreSQL does not run as root, so root runs it as the user `nobody`.
@@ -32,7 +33,7 @@ class Dbos(System):
     name = "DBOS"
 
     async def start(self) -> None:
-        primary, standby, *self._ports = free_ports(2 + WORKERS)
+        primary, standby, *self._ports = [free_port() for _ in range(2 + WORKERS)]
         self._database = f"postgresql://postgres@{HOST}:{primary}/postgres"
         if USER is not None:
             os.chown(self.directory, USER, USER)

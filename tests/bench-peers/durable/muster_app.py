@@ -4,7 +4,6 @@ import asyncio
 import functools
 
 import muster
-
 import work
 
 app = muster.App()

@@ -5,48 +5,30 @@ import math
 import subprocess
 from typing import Any
 
-import muster
-
 import loads
-from processes import HOST, Process, free_ports
+import muster
+from muster_harness import Cluster, free_port
+from processes import HOST, Process
 from system import WORKERS, Function, System, wait_until
 
-NODES = 3
 QUIET_SECONDS = 10
-NODE_CONFIG = """
-[[node]]
-id = {node}
-api = "{host}:{api}"
-peer = "{host}:{peer}"
-metrics = "{host}:{metrics}"
-data = "node-{node}"
-"""
 
 
 class Muster(System):
     name = "Muster"
 
     async def start(self) -> None:
-        ports = free_ports(3 * NODES + WORKERS)
-        api, peer, self.metrics_ports, health = (ports[index : index + NODES] for index in range(0, len(ports), NODES))
-        self._addresses = [f"http://{HOST}:{port}" for port in api]
-        config = self.directory / "cluster.toml"
-        nodes = [
-            NODE_CONFIG.format(
-                node=index + 1, host=HOST, api=api[index], peer=peer[index], metrics=self.metrics_ports[index]
-            )
-            for index in range(NODES)
-        ]
-        config.write_text('cluster = "bench"\n' + "".join(nodes))
-        for node in range(1, NODES + 1):
-            command = [self.settings.server, "server", "--config", str(config), "--node", str(node)]
-            self.add_server(Process(command, self.directory / f"node-{node}.log"))
+        cluster = Cluster(self.directory, binary=self.settings.server)
+        self._addresses = [cluster.url(node) for node in cluster.ids]
+        self.metrics_ports = list(cluster.ports["metrics"].values())
+        # The loads measure and restart these processes in the same way as those of the other systems.
+        for node in cluster.ids:
+            self.add_server(Process(cluster.command(node), cluster.log_file(node)))
+        health = [free_port() for _ in range(WORKERS)]
         concurrency = math.ceil(self.settings.callers / WORKERS)
         options = ["-m", "muster", "work", "muster_app:app", f"--concurrency={concurrency}"]
         for port in health:
-            self.add_worker(
-                [*options, f"--health-address={HOST}:{port}"], {"MUSTER_ADDRESS": ",".join(self._addresses)}
-            )
+            self.add_worker([*options, f"--health-address={HOST}:{port}"], {"MUSTER_ADDRESS": cluster.address})
         ready = [f"http://{HOST}:{port}/ready" for port in self.metrics_ports + health]
         await wait_until("the nodes and workers", lambda: asyncio.gather(*map(self.get, ready)))
         self._client = muster.Client(address=self._addresses)

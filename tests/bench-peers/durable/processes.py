@@ -2,10 +2,8 @@
 
 import contextlib
 import os
-import random
 import re
 import signal
-import socket
 import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,18 +12,6 @@ import psutil
 
 HOST = "127.0.0.1"
 STOP_TIMEOUT = 30
-# Below the range of outgoing connections, so that a killed process can bind its port again.
-PORTS = range(20_000, 32_000)
-
-
-def free_ports(count: int) -> list[int]:
-    ports: list[int] = []
-    for port in random.sample(PORTS, len(PORTS)):
-        with contextlib.suppress(OSError), socket.create_server((HOST, port)):
-            ports.append(port)
-        if len(ports) == count:
-            return ports
-    raise OSError(f"fewer than {count} ports are free between {PORTS.start} and {PORTS.stop}")
 
 
 @dataclass

@@ -10,7 +10,8 @@ from typing import Any
 
 import aiohttp
 
-from processes import HOST, Process, free_ports
+from muster_harness import free_port
+from processes import HOST, Process
 from system import POLL_INTERVAL, WORKERS, Function, System, wait_until
 
 NODES = 3
@@ -38,7 +39,7 @@ class Restate(System):
     name = "Restate"
 
     async def start(self) -> None:
-        ports = free_ports(3 * NODES + WORKERS)
+        ports = [free_port() for _ in range(3 * NODES + WORKERS)]
         fabric, admin, ingress, workers = (ports[index : index + NODES] for index in range(0, len(ports), NODES))
         self.metrics_ports = fabric
         self._admin = f"http://{HOST}:{admin[0]}"

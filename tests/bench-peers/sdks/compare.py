@@ -21,7 +21,7 @@ def measure(system: System, jobs: int) -> float:
             with process(system.tuned_worker, log, broker.environment):
                 start, before = wait_until_at_most(jobs * 9 // 10, broker)
                 end, after = wait_until_at_most(jobs // 10, broker)
-        except TimeoutError:
+        except AssertionError:
             sys.stderr.write(log.read_text())
             raise
         return (before - after) / (end - start)

@@ -1,19 +1,17 @@
 """The SDKs and the libraries that they are compared with, and their servers."""
 
-import json
 import os
-import socket
 import subprocess
 import sys
 import time
-import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 import redis
+
+from muster_harness import Cluster, eventually, free_port
 
 HERE = Path(__file__).parent
 TIMEOUT = 300
@@ -56,55 +54,33 @@ def process(command: list[str], log: Path, environment: dict[str, str] | None = 
             child.wait()
 
 
-def free_ports(count: int) -> list[int]:
-    with ExitStack() as stack:
-        return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
-
-
 def wait_until_at_most(jobs: int, broker: Broker) -> tuple[float, int]:
     """Returns the time at which at most so many jobs were unfinished, and their exact number."""
-    deadline = time.monotonic() + TIMEOUT
-    problem = "the worker made too little progress"
-    while time.monotonic() < deadline:
-        try:
-            if (left := broker.unfinished()) <= jobs:
-                return time.monotonic(), left
-        except (OSError, redis.RedisError) as error:
-            problem = str(error)
-        time.sleep(POLL_INTERVAL)
-    raise TimeoutError(f"no result within {TIMEOUT} s: {problem}")
+    return eventually(
+        lambda: (time.monotonic(), left) if (left := broker.unfinished()) <= jobs else None,
+        f"at most {jobs} jobs are unfinished",
+        timeout=TIMEOUT,
+        interval=POLL_INTERVAL,
+        ignore=(OSError, redis.RedisError),
+    )
 
 
 @contextmanager
 def muster(binary: str, directory: Path) -> Iterator[Broker]:
-    ports = free_ports(6)
-    config = directory / "cluster.toml"
-    node = '[[node]]\nid = {0}\napi = "127.0.0.1:{1}"\npeer = "127.0.0.1:{2}"\ndata = "node-{0}"\n'
-    config.write_text('cluster = "bench"\n' + "".join(node.format(n + 1, ports[n], ports[n + 3]) for n in range(3)))
-    address = f"http://127.0.0.1:{ports[0]}"
-    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-
-    def call(method: str, request: object) -> Any:
-        with direct.open(f"{address}/muster.v1.{method}", json.dumps(request).encode(), timeout=10) as response:
-            return json.load(response)
-
     def unfinished() -> int:
-        queues = call("QueueService/ListQueues", {}).get("queues", [])
+        queues = cluster.call("QueueService/ListQueues").get("queues", [])
         return sum(int(queue.get(state, 0)) for queue in queues for state in ("available", "running"))
 
-    with ExitStack() as stack:
-        for number in "123":
-            command = [binary, "server", "--config", str(config), "--node", number]
-            stack.enter_context(process(command, directory / "server.log"))
-        broker = Broker({"MUSTER_ADDRESS": address}, unfinished)
+    with Cluster(directory, listeners=(), binary=binary) as cluster:
+        broker = Broker({"MUSTER_ADDRESS": cluster.url(1)}, unfinished)
         wait_until_at_most(0, broker)
-        call("TenantService/CreateTenant", {"tenant": {"name": "quiet"}})
+        cluster.call("TenantService/CreateTenant", tenant={"name": "quiet"})
         yield broker
 
 
 @contextmanager
 def redis_server(command: list[str], unfinished: Callable[[redis.Redis], int], directory: Path) -> Iterator[Broker]:
-    [port] = free_ports(1)
+    port = free_port()
     options = ["--bind", "127.0.0.1", "--port", str(port), "--dir", str(directory)]
     with process(command + options, directory / "server.log"), redis.Redis("127.0.0.1", port) as client:
         broker = Broker({"REDIS_PORT": str(port)}, lambda: unfinished(client))

@@ -6,8 +6,9 @@ import uuid
 
 import pytest
 from celery import chord, group
+
 from celery_site import PATIENT, WAIT, Site, outcomes, runs
-from harness import TIMEOUT, eventually
+from muster_harness import TIMEOUT, eventually
 
 IMPATIENT = {"timeout": 1, "attempt_timeout": 1}
 # Celery itself tries this often to send a callback.

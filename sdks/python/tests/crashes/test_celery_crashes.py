@@ -4,8 +4,9 @@ import uuid
 
 import pytest
 from celery.exceptions import WorkerLostError
+
 from celery_site import PATIENT, WAIT, Site, outcomes, runs
-from harness import TIMEOUT, eventually
+from muster_harness import TIMEOUT, eventually
 
 
 @pytest.fixture

@@ -2,11 +2,11 @@
 
 import pytest
 from celery import chord, group
-from celery_app import Declined
-from celery_site import PATIENT, WAIT, Site, runs
-from harness import Cluster, eventually
 
 import muster
+from celery_app import Declined
+from celery_site import PATIENT, WAIT, Site, runs
+from muster_harness import Cluster, eventually
 
 
 @pytest.fixture

@@ -3,11 +3,12 @@
 import contextlib
 import signal
 
-import celery_app
 import pytest
-from celery_site import PATIENT, WAIT, Site, runs
-from harness import TIMEOUT, Cluster, eventually
 from kombu.exceptions import OperationalError
+
+import celery_app
+from celery_site import PATIENT, WAIT, Site, runs
+from muster_harness import TIMEOUT, Cluster, eventually
 
 IMPATIENT = {"timeout": 2, "attempt_timeout": 1, "lease": 30}
 
@@ -33,7 +34,7 @@ def site(cluster, tmp_path):
 
 
 def followers(cluster):
-    leader = eventually(lambda: cluster.json("cluster", "status")["leader_id"])
+    leader = cluster.leader()
     return [node for id, node in cluster.nodes.items() if id != leader]
 
 

@@ -1,31 +1,23 @@
 """Outcomes that the cluster decides reach a result backend other than Muster's."""
 
-import socket
-import subprocess
 import uuid
 
 import pytest
 from celery import chord
 from celery.exceptions import ChordError, WorkerLostError
+
 from celery_site import PATIENT, Site, runs
-from harness import TIMEOUT, eventually, free_ports
+from muster_harness import TIMEOUT, Process, eventually, free_port
 
 
 @pytest.fixture(scope="module")
 def redis(tmp_path_factory):
-    [port] = free_ports(1)
+    port = free_port()
     command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", ""]
-    with subprocess.Popen(command, cwd=tmp_path_factory.mktemp("redis"), stdout=subprocess.DEVNULL) as server:
-
-        def listening():
-            with socket.socket() as probe:
-                return probe.connect_ex(("127.0.0.1", port)) == 0
-
-        try:
-            eventually(listening)
-            yield f"redis://127.0.0.1:{port}"
-        finally:
-            server.kill()
+    directory = tmp_path_factory.mktemp("redis")
+    with Process(command, directory / "redis.log", cwd=directory) as server:
+        server.wait_for_log("Ready to accept connections")
+        yield f"redis://127.0.0.1:{port}"
 
 
 @pytest.fixture

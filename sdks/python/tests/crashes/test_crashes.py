@@ -1,16 +1,14 @@
 """With default options, only the job that harms its worker ends dead."""
 
 import contextlib
-import os
 import random
 import time
-from pathlib import Path
 
 import pytest
-from crash_jobs import app, block_loop, healthy, healthy_async, hold_gil, kill_worker, segfault
-from harness import SOURCE, TIMEOUT, WorkerProcess
 
-PATH = f"{SOURCE}{os.pathsep}{Path(__file__).parent}"
+from crash_jobs import app, block_loop, healthy, healthy_async, hold_gil, kill_worker, segfault
+from harness import WorkerProcess
+from muster_harness import TIMEOUT
 
 
 def run_until_finished(cluster, queue, directory, handles):
@@ -22,9 +20,7 @@ def run_until_finished(cluster, queue, directory, handles):
         while unfinished:
             assert time.monotonic() < deadline, f"{len(unfinished)} jobs did not finish"
             if worker is None or worker.process.poll() is not None:
-                worker = WorkerProcess(
-                    directory, "-q", queue, target="crash_jobs:app", MUSTER_ADDRESS=cluster.address, PYTHONPATH=PATH
-                )
+                worker = WorkerProcess(directory, "-q", queue, target="crash_jobs:app", MUSTER_ADDRESS=cluster.address)
                 stack.enter_context(worker)
             with contextlib.suppress(TimeoutError):
                 finished.append(unfinished[0].wait(1))

@@ -3,9 +3,11 @@
 import os
 import signal
 
-import jobs
 import pytest
-from harness import TIMEOUT, WorkerProcess, eventually, is_alive, outcomes, started
+
+import jobs
+from harness import WorkerProcess, is_alive, outcomes, started
+from muster_harness import TIMEOUT, eventually
 
 
 @pytest.mark.parametrize("job", [jobs.run_subprocess, jobs.runaway], ids=["shared", "isolated-holding-the-gil"])

@@ -5,9 +5,9 @@ from django.db import connection
 from django.dispatch import receiver
 from django.tasks import task
 from django.tasks.signals import task_finished, task_started
-from harness import eventually
 
 import muster
+from muster_harness import eventually
 
 
 class Declined(Exception):

@@ -1,15 +1,13 @@
 """Celery with the result backend of django-celery-results."""
 
 import json
-import os
 import subprocess
 import sys
-from pathlib import Path
-
-from celery_site import PATIENT, runs
-from harness import SOURCE, TESTS, TIMEOUT, WorkerProcess, environment, eventually
 
 import muster
+from celery_site import PATIENT, runs
+from harness import WorkerProcess, environment
+from muster_harness import TIMEOUT, eventually
 
 PRELUDE = """
 import celery_results_app, celery_app as tasks, django.core.management
@@ -22,12 +20,9 @@ note = tasks.note_result.s(path="body")
 def send(cluster, directory, tenant, canvas):
     """Sends a canvas. Returns a client, and a function that starts a worker."""
     cluster.cli("tenant", "create", tenant)
-    variables = {
-        "PYTHONPATH": os.pathsep.join(map(str, (SOURCE, TESTS, Path(__file__).parent))),
-        "TRANSPORT_OPTIONS": json.dumps({"address": cluster.address, "tenant": tenant, **PATIENT}),
-    }
+    variables = {"TRANSPORT_OPTIONS": json.dumps({"address": cluster.address, "tenant": tenant, **PATIENT})}
     command = [sys.executable, "-c", f"{PRELUDE}{canvas}()"]
-    subprocess.run(command, cwd=directory, env=environment(**variables), check=True)
+    subprocess.run(command, cwd=directory, env=environment(**variables), check=True, timeout=TIMEOUT)
     program = ["-m", "celery", "-A", "celery_results_app", "worker", "--concurrency=2"]
     client = muster.Client(address=cluster.address, tenant=tenant, timeout=TIMEOUT)
     return client, lambda: WorkerProcess(directory, program=program, **variables)

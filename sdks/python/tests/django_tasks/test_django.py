@@ -2,13 +2,15 @@
 
 import ast
 import asyncio
+import contextlib
 import os
 import re
 import subprocess
 import sys
+import time
 import uuid
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
+from unittest import mock
 
 import django
 import pytest
@@ -18,30 +20,38 @@ from django.db import connection, connections, transaction
 from django.tasks import TaskResultStatus, default_task_backend
 from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 from django.test import override_settings
-from harness import SOURCE, TESTS, TIMEOUT, WorkerProcess, environment, eventually, is_alive
-from spans import paths, read_spans
 
 import muster
+from harness import TESTS, WorkerProcess, environment, is_alive
 from muster.django import Backend, worker_app
+from muster_harness import TIMEOUT, eventually
+from spans import paths, read_spans
 
-os.environ["DJANGO_SETTINGS_MODULE"] = "shop_settings"
-django.setup()
+
+@contextlib.contextmanager
+def django_environment(**variables):
+    """Keeps Django's variables from other tests. Celery loads Django if it finds the settings, and Django sets TZ."""
+    with mock.patch.dict(os.environ, DJANGO_SETTINGS_MODULE="shop_settings", **variables):
+        yield
+    time.tzset()
+
+
+with django_environment():
+    django.setup()
 
 import shop_tasks as shop  # noqa: E402
 
 COMMAND = ["-m", "django", "muster_worker", "--session-ttl=2m"]
-PATH = os.pathsep.join(map(str, (SOURCE, TESTS, Path(__file__).parent)))
 
 
 def start_worker(cluster, *arguments, **variables):
-    variables = {"MUSTER_ADDRESS": cluster.address, "PYTHONPATH": PATH, **variables}
+    variables = {"MUSTER_ADDRESS": cluster.address, **variables}
     return WorkerProcess(cluster.directory, *arguments, program=COMMAND, **variables)
 
 
 @pytest.fixture(scope="module", autouse=True)
 def client(cluster):
-    with pytest.MonkeyPatch.context() as patch, start_worker(cluster):
-        patch.setenv("MUSTER_ADDRESS", cluster.address)
+    with django_environment(MUSTER_ADDRESS=cluster.address), start_worker(cluster):
         yield muster.Client(timeout=TIMEOUT, attempt_timeout=TIMEOUT)
 
 
@@ -169,7 +179,7 @@ def test_outbox_follows_the_transaction(client, postgres):
         committed = add.enqueue(1, 2)
         assert postgres.execute("SELECT id FROM muster_outbox") == []
     connections["orders"].close()
-    eventually(lambda: committed.id in [job.id for job in client.list_jobs()])
+    eventually(lambda: committed.id in [job.id for job in client.list_jobs(kind="shop_tasks.add")])
     assert finished(committed).return_value == 3
     with pytest.raises(TaskResultDoesNotExist):
         rolled_back.refresh()
@@ -177,8 +187,8 @@ def test_outbox_follows_the_transaction(client, postgres):
 
 
 def test_tasks_continue_the_trace(cluster, tmp_path):
-    cluster.cli("tenant", "create", "traced")
-    variables = {"MUSTER_TENANT": "traced", "SPAN_DIRECTORY": str(tmp_path)}
+    cluster.cli("tenant", "create", "django-traced")
+    variables = {"MUSTER_TENANT": "django-traced", "SPAN_DIRECTORY": str(tmp_path)}
     program = f"""
 import shop_tasks as shop, traced_jobs as j
 with j.tracer.start_as_current_span("request"):
@@ -188,7 +198,7 @@ for result in results:
 """
     with start_worker(cluster, **variables) as worker:
         shell = [sys.executable, "-m", "django", "shell", "--verbosity=0", "-c", program]
-        options = {"env": environment(MUSTER_ADDRESS=cluster.address, PYTHONPATH=PATH, **variables), "cwd": tmp_path}
+        options = {"env": environment(MUSTER_ADDRESS=cluster.address, **variables), "cwd": tmp_path}
         subprocess.check_call(shell, timeout=TIMEOUT, **options)
         worker.terminate()
         assert worker.wait() == 0

@@ -2,8 +2,9 @@
 
 import threading
 
-import muster
 import pytest
+
+import muster
 from muster import testing
 
 app = muster.App()

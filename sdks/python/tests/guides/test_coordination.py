@@ -2,8 +2,9 @@
 
 from datetime import datetime, timezone
 
-import muster
 import pytest
+
+import muster
 
 app = muster.App()
 ran = []

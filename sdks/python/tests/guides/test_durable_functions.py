@@ -2,8 +2,9 @@
 
 from unittest.mock import Mock, call
 
-import muster
 import pytest
+
+import muster
 from muster import testing
 
 app = muster.App()

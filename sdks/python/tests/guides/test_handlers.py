@@ -5,8 +5,9 @@ import logging
 import sqlite3
 from unittest.mock import Mock, call
 
-import muster
 import pytest
+
+import muster
 
 app = muster.App()
 mailer, payments, storage, database, crm = (Mock() for _ in range(5))

@@ -3,11 +3,12 @@
 import re
 
 import muster
-from harness import TESTS, TIMEOUT, Cluster, WorkerProcess, free_ports
+from harness import TESTS, WorkerProcess
+from muster_harness import TIMEOUT, Cluster, free_port
 
 
 def test_flask_endpoint_verifies_and_runs_a_job(tmp_path):
-    [port] = free_ports(1)
+    port = free_port()
     page = (TESTS.parents[2] / "docs/guides/http-workers.md").read_text()
     settings, program = (
         re.search(f"```{language}\n(.*?)```", page, re.DOTALL)[1].replace(

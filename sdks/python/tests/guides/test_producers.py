@@ -5,9 +5,10 @@ import urllib.request
 from datetime import datetime
 from decimal import Decimal
 
-import muster
 import pytest
-from harness import run_cli
+
+import muster
+from muster_harness import run_cli
 
 app = muster.App()
 

@@ -8,11 +8,13 @@ import time
 from collections.abc import AsyncIterator, Iterator
 from unittest.mock import AsyncMock, Mock
 
-import muster
 import psycopg
 import sqlalchemy
-from harness import TESTS, TIMEOUT, WorkerProcess, environment, eventually
 from sqlalchemy.orm import Session
+
+import muster
+from harness import TESTS, WorkerProcess, environment
+from muster_harness import TIMEOUT, eventually
 
 app = muster.App()
 request_id = contextvars.ContextVar("request_id", default="request-17")

@@ -1,0 +1,31 @@
+import pytest
+
+
+@pytest.mark.parametrize(
+    ("system", "manager", "command"),
+    [
+        ("Linux", "apt-get", "sudo apt-get install -y --no-install-recommends g++ make nodejs npm redis-server"),
+        ("Linux", "dnf", "sudo dnf install -y --setopt=strict=0 gcc-c++ make nodejs npm redis"),
+        ("Linux", "pacman", "sudo pacman -S --needed --noconfirm gcc make nodejs npm valkey"),
+        ("Darwin", "brew", "brew install make node redis"),
+    ],
+)
+def test_one_command_installs_everything_missing(checkout, system, manager, command):
+    checkout.program("uname", f"echo {system}")
+    checkout.program(manager)
+    checkout.write("llvm/libclang.so.19.1", "")
+    output = checkout.run("scripts/setup", "node", "redis-server", "git", status=1, LIBCLANG_PATH="llvm")
+    assert f"run: {command}\n" in output
+    assert output.count("lacks") == 1
+    assert "rustup" in output
+
+
+def test_libclang_path_must_contain_the_c_library(checkout):
+    checkout.write("llvm/libclang-cpp.so.19.1", "")
+    assert "LIBCLANG_PATH is llvm" in checkout.run("scripts/setup", status=1, LIBCLANG_PATH="llvm")
+
+
+def test_every_tool_of_a_stage_is_declared(checkout):
+    tools = checkout.run("bash", "-c", ". scripts/lib.sh; rows stages | awk -F '  +' '{ print $5 }'")
+    declared = checkout.run("bash", "-c", ". scripts/lib.sh; rows tools | awk -F '  +' 'NF == 7 { print $1 }'")
+    assert {"python", "node"} < set(tools.replace("?", "").split()) <= set(declared.split())
