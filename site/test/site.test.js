@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
-import { delimiter, join } from "node:path";
+import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { chromium } from "playwright-core";
@@ -15,9 +15,8 @@ const PAGES = readdirSync(DIST, { recursive: true }).filter((file) => file.endsW
 let browser, server, origin;
 
 before(async () => {
-  const executablePath = ["chromium", "chromium-browser", "google-chrome"]
-    .flatMap((name) => process.env.PATH.split(delimiter).map((directory) => join(directory, name)))
-    .find(existsSync);
+  const executablePath = process.env.MUSTER_CHROMIUM;
+  assert.ok(executablePath, "MUSTER_CHROMIUM must be the path of Chromium or Chrome");
   browser = await chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"], timeout: 120_000 });
   server = await preview({ appType: "mpa", build: { outDir: DIST }, preview: { host: "127.0.0.1", port: 0 } });
   origin = server.resolvedUrls.local[0];

@@ -2,22 +2,19 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { existsSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
-import { delimiter, join } from "node:path";
+import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { defineJob, Keyring, Muster, Permanent } from "muster-jobs";
 import { chromium } from "playwright-core";
-import { Cluster, freePort, path, QUIET, run, start, until, WAIT } from "./support.js";
+import { CHROMIUM, Cluster, freePort, path, QUIET, run, start, until, WAIT } from "./support.js";
 
 const idle = defineJob("idle");
 
 function launch() {
-  const executablePath = ["chromium", "chromium-browser", "google-chrome"]
-    .flatMap((name) => process.env.PATH.split(delimiter).map((directory) => join(directory, name)))
-    .find(existsSync);
-  assert.ok(executablePath, "Chromium is not installed (Debian: apt-get install chromium)");
-  return chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"], timeout: 120_000 });
+  assert.ok(CHROMIUM, "MUSTER_CHROMIUM must be the path of Chromium or Chrome");
+  return chromium.launch({ executablePath: CHROMIUM, args: ["--disable-gpu", "--disable-quic"], timeout: 120_000 });
 }
 
 /** Serves a page that loads the helper and nothing else. */

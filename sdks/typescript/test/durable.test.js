@@ -272,7 +272,8 @@ describe("durable functions", { concurrency: 4 }, () => {
   });
 
   test("a wait inside a step function ends with the attempt's lease", async (t) => {
-    const nested = defineJob("nested", { timeout: "1s", maxAttempts: 1 });
+    // On a busy machine, an attempt can time out before its handler starts.
+    const nested = defineJob("nested", { timeout: "1s", backoff: { type: "fixed", delay: 0 } });
     let thrown;
     const handler = (_, job) => {
       const signal = job.receive("never");

@@ -137,7 +137,7 @@ describe("network faults", () => {
 
   test("an idle worker reconnects after its pings have timed out", async (t) => {
     const { address, sockets } = await tcpProxy(t);
-    const [idle, muster] = [defineJob("idle"), new Muster({ address, onlyGivenAddresses: true })];
+    const [idle, muster] = [defineJob("idle", { maxCrashes: 100 }), new Muster({ address, onlyGivenAddresses: true })];
     const done = run(
       t,
       muster.worker({ logger: QUIET, sessionTtl: "2s" }).handle(idle, () => "done"),

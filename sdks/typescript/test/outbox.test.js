@@ -24,7 +24,8 @@ async function startPostgres() {
   await exec(join(POSTGRES_BIN, "initdb"), setup.split(" "), { cwd, ...user });
   const port = await freePort();
   const args = `-D data -p ${port} -c listen_addresses=127.0.0.1 -c unix_socket_directories= -c fsync=off -c lc_messages=C`;
-  const child = start(join(POSTGRES_BIN, "postgres"), args.split(" "), {}, { cwd, ...user });
+  // On macOS, the server does not start without a valid locale.
+  const child = start(join(POSTGRES_BIN, "postgres"), args.split(" "), { LC_ALL: "C" }, { cwd, ...user });
   await child.printed("ready to accept connections");
   const stop = async () => {
     child.kill("SIGQUIT");

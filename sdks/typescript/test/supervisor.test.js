@@ -8,10 +8,11 @@ import { pathToFileURL } from "node:url";
 import { defineJob, Muster } from "muster-jobs";
 import { Cluster, freePort, path, start, startWorker, until, WAIT } from "./support.js";
 
-/** A zombie counts as exited, because the machine's init may not reap it. */
+/** On Linux a zombie counts as exited, because a container's init may not reap it. */
 function hasExited(pid) {
   try {
-    return /\) Z /.test(readFileSync(`/proc/${pid}/stat`, "utf8"));
+    process.kill(pid, 0);
+    return process.platform === "linux" && /\) Z /.test(readFileSync(`/proc/${pid}/stat`, "utf8"));
   } catch {
     return true;
   }
@@ -148,7 +149,9 @@ describe("supervisor", { concurrency: 4 }, () => {
     const gate = join(cluster.directory, "stuck");
     const neighbour = await enqueue("stuck", "hold", gate);
     await child.printed("started hold");
-    const hung = await enqueue("stuck", "hang", null, { timeout: "3s", maxAttempts: 1 });
+    const hung = await enqueue("stuck", "hang");
+    await child.printed("started hang");
+    await hung.cancel({ grace: "1s" });
     await child.printed(`lost their leases: ${hung.id} (stuck)`);
     const old = pidOf(child, "started hold in");
     assert.notEqual(await result("stuck", "pid"), old);

@@ -1,18 +1,18 @@
 // Starts real `muster` processes and workers for the tests.
 
 import { execFile, spawn } from "node:child_process";
-import { randomInt } from "node:crypto";
-import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { freePort } from "./ports.js";
 
+export { freePort };
 export const MUSTER = process.env.MUSTER_BIN;
+export const CHROMIUM = process.env.MUSTER_CHROMIUM;
 export const POSTGRES_BIN = process.env.MUSTER_POSTGRES_BIN;
 for (const name of Object.keys(process.env)) if (name.startsWith("MUSTER_")) delete process.env[name];
 
@@ -33,26 +33,6 @@ export async function until(description, condition) {
     if (value) return value;
     if (Date.now() > deadline) throw new Error(`Timed out waiting until ${description}`);
     await setTimeout(25);
-  }
-}
-
-/**
- * A port below the ephemeral range, so that no outgoing connection takes it while a node restarts. The UDP port of the same
- * number stays bound as a lock, so that no other call or test process chooses the port while nothing listens on it.
- */
-export async function freePort() {
-  for (;;) {
-    const port = randomInt(12_000, 32_000);
-    const lock = createSocket("udp4").bind(port, "127.0.0.1").unref();
-    if (!(await once(lock, "listening").catch(() => false))) {
-      lock.close();
-      continue;
-    }
-    const server = createServer().listen(port, "127.0.0.1");
-    if (await once(server, "listening").catch(() => false)) {
-      await new Promise((resolve) => server.close(resolve));
-      return port;
-    }
   }
 }
 

@@ -230,16 +230,16 @@ describe("worker", { concurrency: 4 }, () => {
     void run(
       t,
       worker().handle(job, async (_, { id, attempt, signal }) => {
-        events.push(`start ${attempt}`);
-        if (attempt > 1) return attempt;
+        events.push("start");
+        if (events.length > 1) return attempt;
         await once(signal, "abort");
-        await until("the job is leased again", async () => (await muster.job(id).get()).attempts > 1);
-        events.push(`end ${attempt}: ${signal.reason.reason}`);
+        await until("the job is leased again", async () => (await muster.job(id).get()).attempts > attempt);
+        events.push(`end: ${signal.reason.reason}`);
         return "too late";
       }),
     );
     const info = await finish(job, {});
-    assert.deepEqual(events.slice(0, 2), ["start 1", "end 1: leaseLost"]);
+    assert.deepEqual(events.slice(0, 2), ["start", "end: leaseLost"]);
     assert.equal(info.result, info.attempts);
   });
 

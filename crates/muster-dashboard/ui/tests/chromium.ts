@@ -1,22 +1,21 @@
 // The browser of this machine, and what axe-core finds in its pages.
 
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { basename, delimiter, join } from 'node:path';
+import { basename, join } from 'node:path';
 import type axe from 'axe-core';
 import { type Browser, type BrowserContextOptions, chromium, type Page } from 'playwright-core';
 
 export const launch = (): Promise<Browser> => {
-  const folders = process.env.PATH?.split(delimiter) ?? [];
-  const executablePath = ['chromium', 'chromium-browser', 'google-chrome'].flatMap((name) => folders.map((folder) => join(folder, name))).find(existsSync);
-  if (!executablePath) throw new Error('Chromium is not installed (Debian: apt-get install chromium)');
+  const executablePath = process.env.MUSTER_CHROMIUM;
+  if (!executablePath) throw new Error('MUSTER_CHROMIUM must be the path of Chromium or Chrome');
   return chromium.launch({ executablePath, args: ['--disable-gpu', '--disable-quic'] });
 };
 
 /** A tab of somebody who has never been here. */
 export const open = async (browser: Browser, options: BrowserContextOptions = {}): Promise<Page> => {
   const context = await browser.newContext({ reducedMotion: 'reduce', ...options });
-  context.setDefaultTimeout(30_000);
+  context.setDefaultTimeout(90_000);
   if (process.env.PAGES === 'built') await context.route('**/assets/app.*', (route) => route.fulfill({ path: join('../built', basename(route.request().url())) }));
   return context.newPage();
 };

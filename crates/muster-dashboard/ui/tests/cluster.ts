@@ -4,10 +4,11 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type Server, type ServerResponse } from 'node:http';
-import { type AddressInfo, createServer as listener } from 'node:net';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
+import { freePort } from '../../../../sdks/typescript/test/ports.js';
 
 /** Answers a job of a kind: as HTTP workers do. */
 export type Handler = (payload: unknown, answer: ServerResponse) => void;
@@ -24,20 +25,6 @@ export interface Cluster {
   revive: (id: number) => void;
   stop: () => Promise<void>;
 }
-
-/** So many ports on which nobody listens now. */
-const freePorts = async (count: number): Promise<number[]> => {
-  const held = await Promise.all(
-    Array.from({ length: count }, async () => {
-      const server = listener().listen(0, '127.0.0.1');
-      await once(server, 'listening');
-      return server;
-    }),
-  );
-  const ports = held.map((server) => (server.address() as AddressInfo).port);
-  await Promise.all(held.map((server) => new Promise((closed) => server.close(closed))));
-  return ports;
-};
 
 const serve = async (handlers: Record<string, Handler>): Promise<Server> => {
   const server = createServer(async (asked, answer) => {
@@ -65,7 +52,7 @@ const eventually = async <T>(what: string, lost: () => boolean, attempt: () => P
 export const start = async (muster: string, handlers: Record<string, Handler>, { config = '', key = '' } = {}): Promise<Cluster> => {
   const dir = mkdtempSync(join(tmpdir(), 'muster-dashboard-'));
   const worker = await serve(handlers);
-  const ports = await freePorts(6);
+  const ports = await Promise.all(Array.from({ length: 6 }, freePort));
   const nodes = [1, 2, 3].map(
     (id) => `[[node]]\nid = ${id}\napi = "127.0.0.1:${ports[id - 1]}"\npeer = "127.0.0.1:${ports[id + 2]}"\ndata = "node-${id}"\n`,
   );

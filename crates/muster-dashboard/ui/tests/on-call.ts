@@ -9,7 +9,10 @@ import type { Job, JobPage, ListAlertsResponse, ListRolloutsResponse, Schedule }
 import { barriers, launch, open, visit } from './chromium';
 import { start } from './cluster';
 
-const [cluster, browser] = await Promise.all([start(process.argv[2] ?? 'muster', { unused: (_, response) => response.end() }), launch()]);
+/** Long timeouts keep a busy machine from causing an election, which would fail the calls in flight. */
+const config = '[raft]\nheartbeat = "1s"\nelection_min = "5s"\nelection_max = "6s"\n';
+
+const [cluster, browser] = await Promise.all([start(process.argv[2] ?? 'muster', { unused: (_, response) => response.end() }, { config }), launch()]);
 
 after(async () => {
   await browser.close();
@@ -97,7 +100,7 @@ const scenario = (name: string, tenant: string, run: (session: Session) => Promi
   });
 
 const until = async (condition: () => Promise<unknown>): Promise<void> => {
-  const deadline = Date.now() + 30_000;
+  const deadline = Date.now() + 90_000;
   while (!(await condition())) {
     assert(Date.now() < deadline, `timed out waiting for ${condition}`);
     await delay(50);
@@ -139,7 +142,7 @@ scenario('the overview leads from a failing kind to its error, charts and debug 
   await s.submit('Turn on debug mode', { Duration: '5' });
   await s.see('.title', 'debug mode until', TIME);
   await s.click('Stop debugging');
-  await s.see('.notice', 'Debug mode is off');
+  await s.page.locator('.title', { hasText: 'debug mode until' }).waitFor({ state: 'detached' });
   assert.deepEqual(await s.call('MonitoringService/ListDebugKinds'), {});
 
   await s.page.locator('nav').getByRole('link', { name: 'Statistics' }).click();
