@@ -44,10 +44,9 @@ def test_no_alert_fires_in_a_healthy_cluster(tmp_path: Path) -> None:
 def test_every_alert_fires_with_the_labels_that_its_text_uses(tmp_path: Path) -> None:
     rules = alert_rules()
     assert {alert for alert, _ in PROBLEMS} == set(rules)
-    cases = []
+    # Each scenario has its own deadline, because all of them together take minutes on a busy machine.
     for alert, changes in PROBLEMS:
         labels = ["severity", *re.findall(r"\$labels\.(\w+)", str(rules[alert]["annotations"]))]
         matchers = ",".join(f'{label}!=""' for label in labels)
         labelled = f'group by (alertname) (ALERTS{{alertstate="firing",{matchers}}})'
-        cases.append(case(alert, changes, {FIRED: [alert], labelled: [alert]}))
-    run_promtool(tmp_path, cases)
+        run_promtool(tmp_path, [case(alert, changes, {FIRED: [alert], labelled: [alert]})])
