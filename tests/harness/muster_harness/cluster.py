@@ -60,6 +60,9 @@ class Cluster:
         return self
 
     def __exit__(self, *_: object) -> None:
+        for node, process in self.nodes.items():
+            if process.poll() is not None:
+                print(f"node {node} exited unexpectedly with {process.returncode}; see {self.log_file(node)}")
         self.kill(*self.nodes)
 
     def set_up(self) -> None:
