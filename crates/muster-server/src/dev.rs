@@ -1,18 +1,21 @@
 //! `muster dev`: runs three nodes and a sample worker in one process, without configuration.
 
 use std::fmt::Write as _;
+use std::mem::ManuallyDrop;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures::future::{join_all, select_all};
 use muster_node::{EmbeddedWorker, HandlerError, HandlerRegistry, JobContext};
 use muster_text::file::Readers;
 use tokio::task::JoinSet;
 
 use crate::metrics::Exporters;
 use crate::probes::Readiness;
-use crate::run::{JoinOptions, Running, start_node, stop_signal};
+use crate::run::{JoinOptions, Running, RunningNode, start_node, stop_signal};
+use crate::temporary::TemporaryDir;
 use crate::{DevArgs, Error, ServerConfig, logs};
 
 /// The maximum duration of a job of the sample kind `sleep` in `muster dev`.
@@ -20,7 +23,8 @@ const SLEEP_MAX: Duration = Duration::from_mins(10);
 /// The name of the file from which the development cluster derives SQS credentials.
 const SQS_SECRET_FILE: &str = "sqs-secret";
 
-/// Runs `muster dev`: a three-node development cluster in this process, until SIGTERM or SIGINT.
+/// Runs `muster dev`: a three-node development cluster in this process, until SIGTERM or SIGINT. The nodes are still
+/// running when this returns, so the process must exit immediately.
 pub fn dev(args: DevArgs) -> Running {
     Box::pin(async { serve(args).await.map_err(Error::with_cause) })
 }
@@ -33,13 +37,7 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
     let dir = if let Some(dir) = &args.keep {
         dir.clone()
     } else {
-        temporary = tempfile::Builder::new()
-            .prefix("muster-dev-")
-            .tempdir()
-            .map_err(|error| Error::Config {
-                file: std::env::temp_dir(),
-                reason: format!("could not create a temporary directory: {error}; specify a directory with --keep"),
-            })?;
+        temporary = TemporaryDir::create("muster-dev-")?;
         temporary.path().to_owned()
     };
     let payloads = args.large_payloads.then(|| dir.join("payloads"));
@@ -57,6 +55,7 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
     let mut config = ServerConfig::load(&file)?;
     config.open_files = Some(muster_net::files::raise_limit() / config.nodes.len() as u64);
     config.api.watch_origins.clone_from(&args.watch_origins);
+    config.server.local_drain = Duration::ZERO;
     if args.insecure_public {
         expose(&mut config);
     }
@@ -85,7 +84,8 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
         starting.spawn(async move { start_node(&config, &node, JoinOptions::default(), handlers).await });
     }
     let mut stop = std::pin::pin!(stop_signal());
-    let mut nodes = Vec::new();
+    // Dropping a node would write a final checkpoint, which the log makes unnecessary.
+    let mut nodes = ManuallyDrop::new(Vec::new());
     while nodes.len() < config.nodes.len() {
         tokio::select! {
             started = starting.join_next() => match started {
@@ -93,10 +93,13 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
                 Some(Err(error)) => return Err(Error::Node { node: 0, reason: error.to_string() }),
                 None => break,
             },
-            _ = &mut stop => return Ok(()),
+            _ = &mut stop => {
+                logs.silence();
+                return Ok(());
+            }
         }
     }
-    for node in &nodes {
+    for node in nodes.iter() {
         exporters.add(node);
     }
     if let Some(first) = nodes.first() {
@@ -109,31 +112,20 @@ async fn serve(args: DevArgs) -> Result<(), Error> {
         started_at.elapsed(),
     ));
 
-    let mut failures = nodes.iter().map(|node| Box::pin(node.failed())).collect::<Vec<_>>();
-    let failed = std::future::poll_fn(|context| {
-        for failure in &mut failures {
-            if let std::task::Poll::Ready(error) = failure.as_mut().poll(context) {
-                return std::task::Poll::Ready(error);
-            }
-        }
-        std::task::Poll::Pending
-    });
     let outcome = tokio::select! {
         _ = &mut stop => Ok(()),
-        error = failed => Err(error),
+        (error, ..) = select_all(nodes.iter().map(|node| Box::pin(node.failed()))) => Err(error),
     };
-    drop(failures);
     readiness.stopping();
     logs.stopping();
-    let mut stopping = JoinSet::new();
-    for node in nodes {
-        if outcome.is_ok() {
-            stopping.spawn(node.stop());
-        } else {
-            stopping.spawn(node.abandon());
-        }
+    if outcome.is_ok() {
+        // Only close the sessions, which hands their jobs back. No node remains that could take over the leadership or
+        // the clients.
+        join_all(nodes.iter().map(|node| node.node().shutdown())).await;
+    } else {
+        join_all(nodes.drain(..).map(RunningNode::abandon)).await;
     }
-    stopping.join_all().await;
+    logs.silence();
     outcome
 }
 

@@ -26,6 +26,7 @@ mod payloads;
 mod probes;
 mod recording_sink;
 mod run;
+mod temporary;
 mod test_server;
 
 pub use args::{DevArgs, LogFormat, OutputFormat, ServerArgs};

@@ -40,6 +40,11 @@ impl Logs {
         // This fails only if this subscriber was not installed, in which case there is nothing to silence.
         let _ = self.0.modify(quieter);
     }
+
+    /// Turns the log off, so that running nodes do not report the removal of their data just before the process exits.
+    pub(crate) fn silence(&self) {
+        let _ = self.0.reload(EnvFilter::new("off"));
+    }
 }
 
 /// Escapes log records, which contain names and messages from callers. The subscriber writes each record with a single call.

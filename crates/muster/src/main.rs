@@ -80,12 +80,8 @@ pub(crate) fn main() -> ExitCode {
     let code = runtime.block_on(async {
         match command {
             Command::Server(args) => finish_server(muster_server::server(args).await),
-            Command::Dev(args) => finish_server(muster_server::dev(args).await),
-            Command::TestServer(args) => {
-                // The test server has already removed its data, so exit without shutting the nodes down gracefully.
-                let code = finish_server(muster_server::test_server(args).await);
-                signal_hook::low_level::exit(i32::from(code))
-            }
+            Command::Dev(args) => exit_immediately(muster_server::dev(args).await),
+            Command::TestServer(args) => exit_immediately(muster_server::test_server(args).await),
             Command::Node(NodeCommand::Rebuild(args)) => finish_server(muster_server::rebuild(&args)),
             Command::Fsck(args) => muster_server::fsck(&args),
             Command::Log(LogCommand::Dump(args)) => muster_server::dump(&args),
@@ -107,6 +103,12 @@ pub(crate) fn main() -> ExitCode {
         code
     };
     ExitCode::from(code)
+}
+
+/// Exits while the nodes of this process are still running. Exit handlers would destroy mutexes that RocksDB's threads
+/// use.
+fn exit_immediately(outcome: Result<(), muster_server::Error>) -> ! {
+    signal_hook::low_level::exit(i32::from(finish_server(outcome)))
 }
 
 /// Returns the exit code of a server that stopped normally, or exits the process immediately if the server failed.

@@ -29,14 +29,13 @@ use self::cluster::Cluster;
 use self::faults::Faults;
 use crate::addresses::Binding;
 use crate::run::{JoinOptions, Running, RunningNode, listen, start_on};
+use crate::temporary::TemporaryDir;
 use crate::{Error, LogFormat, ServerConfig, logs};
 
 const NODES: u64 = 3;
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often the test server checks whether its parent process has exited.
 const PARENT_POLL: Duration = Duration::from_millis(100);
-/// The number of attempts to remove the test server's data directory. Nodes can create files while it is being removed.
-const REMOVE_ATTEMPTS: usize = 10;
 
 /// The arguments of `muster test-server`.
 #[derive(Args, Clone, Debug)]
@@ -64,20 +63,14 @@ pub fn test_server(args: TestServerArgs) -> Running {
         // Registered first, so that a signal during startup does not leave the directory behind.
         let signals = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()].map(signal);
         let mut signals: Vec<_> = signals.into_iter().collect::<Result<_, _>>().map_err(failed)?;
-        let dir = tempfile::Builder::new().prefix("muster-test-").tempdir();
-        let dir = dir.map_err(|error| Error::Config {
-            file: std::env::temp_dir(),
-            reason: format!("could not create a temporary directory: {error}; set TMPDIR to a writable directory"),
-        })?;
+        let dir = TemporaryDir::create("muster-test-")?;
         let stop = async {
             tokio::select! {
                 _ = select_all(signals.iter_mut().map(|signal| Box::pin(signal.recv()))) => {}
                 () = parent_exit(parent) => {}
             }
         };
-        let outcome = serve(&args, dir.path(), stop).await;
-        let _removed = (0..REMOVE_ATTEMPTS).any(|_| std::fs::remove_dir_all(dir.path()).is_ok());
-        outcome.map_err(Error::with_cause)
+        serve(&args, dir.path(), stop).await.map_err(Error::with_cause)
     })
 }
 
