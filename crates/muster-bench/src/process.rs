@@ -98,6 +98,7 @@ mod tests {
         assert_eq!(ticks(""), None);
     }
 
+    #[cfg(target_os = "linux")]
     #[test]
     fn missing_process_has_no_measurements() {
         assert_eq!(cpu_seconds(&[]), None);

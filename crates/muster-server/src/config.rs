@@ -139,7 +139,7 @@ pub struct RaftTable {
     pub flood_jobs: usize,
     /// The memory limit that the process stays below under overload. Live jobs use the memory that remains after the
     /// log, the cache and the buffers, and the smallest node sets the limit for the cluster. Default: half of the
-    /// memory of the machine or its control group. `"0B"` disables the limit.
+    /// memory of the machine or its control group, or 2 GiB if that is unknown. `"0B"` disables the limit.
     #[serde(deserialize_with = "size::deserialize_some")]
     pub memory_limit: Option<usize>,
     /// The limit on the size of all live jobs, whether in memory or on disk. The smallest node sets the limit for the

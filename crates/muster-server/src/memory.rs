@@ -19,6 +19,10 @@ const STATE_BUFFERS: u64 = 64 * MIB;
 const JOBS_PERCENT: u64 = 80;
 /// The minimum memory for live jobs.
 const JOBS_MIN: u64 = 16 * MIB;
+/// The default limit if the size of the machine's memory is unknown, as on macOS.
+const FALLBACK_LIMIT: u64 = 2_048 * MIB;
+/// Version 1 of control groups reports the absence of a limit as a number above this one.
+const CGROUP_UNLIMITED: u64 = 1 << 62;
 
 /// The division of a process's memory limit between live jobs and the node's buffers, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +44,7 @@ impl MemoryPlan {
     /// Divides the configured memory `limit`, or half of the machine's memory if none is configured, between live jobs
     /// and buffers. `log_and_cache` is the configured memory of the log tail and the cache.
     pub(crate) fn new(limit: Option<u64>, log_and_cache: u64) -> Self {
-        let limit = limit.unwrap_or_else(|| machine_memory() / 2);
+        let limit = limit.unwrap_or_else(|| machine_memory().map_or(FALLBACK_LIMIT, |bytes| bytes / 2));
         // The buffers scale with the limit. Without a limit, they have their maximum size.
         let part = |of: u64, least: u64, most: u64| {
             let part = if limit == 0 { u64::MAX } else { limit / of };
@@ -83,16 +87,20 @@ impl MemoryPlan {
     }
 }
 
-/// Returns the memory of this machine, or the limit of an enclosing control group if that is lower. Returns 0 if it is
-/// unknown.
-fn machine_memory() -> u64 {
+/// Returns the memory of this machine, or the limit of an enclosing control group if that is lower. Returns `None` if
+/// neither is known.
+pub(crate) fn machine_memory() -> Option<u64> {
     let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
     let machine = total(&read(Path::new("/proc/meminfo")));
     let cgroups = read(Path::new("/proc/self/cgroup"));
-    let groups = cgroup_limit_files(&cgroups)
-        .into_iter()
-        .map(|file| read(&file).trim().parse().ok());
-    groups.chain([machine]).flatten().min().unwrap_or(0)
+    let groups = cgroup_limit_files(&cgroups).into_iter().map(|file| {
+        read(&file)
+            .trim()
+            .parse::<u64>()
+            .ok()
+            .filter(|bytes| *bytes < CGROUP_UNLIMITED)
+    });
+    groups.chain([machine]).flatten().min()
 }
 
 /// Returns the machine's total memory from the contents of `/proc/meminfo`.
@@ -160,7 +168,8 @@ mod tests {
         let plan = MemoryPlan::new(Some(0), LOG_AND_CACHE);
         assert_eq!((plan.jobs, plan.waiting), (0, 128 * MIB));
         assert_eq!(plan.validate(), Ok(()));
-        assert_eq!(MemoryPlan::new(None, LOG_AND_CACHE).limit, machine_memory() / 2);
+        let machine = machine_memory().unwrap_or(2 * FALLBACK_LIMIT);
+        assert_eq!(MemoryPlan::new(None, LOG_AND_CACHE).limit, machine / 2);
     }
 
     #[test]
@@ -193,6 +202,6 @@ mod tests {
     fn reads_machine_memory() {
         assert_eq!(total("MemFree: 12 kB\nMemTotal:       16384 kB\n"), Some(16 * MIB));
         assert_eq!(total("MemFree: 12 kB\n"), None);
-        assert!(machine_memory() > 0);
+        assert_eq!(machine_memory() > Some(0), cfg!(target_os = "linux"));
     }
 }

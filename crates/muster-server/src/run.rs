@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::path::Path;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use muster_api::Listeners;
@@ -21,7 +21,7 @@ use tracing::{info, warn};
 use crate::addresses::Binding;
 use crate::probes::{Readiness, notify_started};
 use crate::recording_sink::{RECORD_APPLIED, RecordingSink};
-use crate::{Error, NodeConfig, ServerArgs, ServerConfig, certificates, logs, metrics, open, payloads};
+use crate::{Error, NodeConfig, ServerArgs, ServerConfig, certificates, logs, memory, metrics, open, payloads};
 
 /// The maximum time to wait for in-flight calls during shutdown.
 const SHUTDOWN_CALLS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -81,6 +81,12 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
         return Ok(());
     }
     let logs = logs::start(args.log_format, "info,openraft=error");
+    if config.raft.memory_limit.is_none() && memory::machine_memory().is_none() {
+        warn!(
+            memory_limit = config.memory().limit,
+            "the size of this machine's memory is unknown, so a fixed limit applies; set memory_limit in [raft]"
+        );
+    }
     let mut stop = std::pin::pin!(stop_signal());
     tokio::spawn(config.clone().report_unresolved_names(node.id));
     if let Some(token) = join_options.token.as_ref().filter(|_| enrols) {
@@ -164,7 +170,16 @@ pub async fn start_node(
     let api = listen(node.id, node.api_binding())?;
     let peer = listen(node.id, node.peer_binding())?;
     notify_started();
+    warn_if_syncs_are_not_durable();
     start_on(config, node, join_options, handlers, api, peer).await
+}
+
+/// On macOS, `fsync` does not flush the drive's cache, and the `rocksdb` crate does not enable `F_FULLFSYNC`.
+fn warn_if_syncs_are_not_durable() {
+    static ONCE: Once = Once::new();
+    if cfg!(target_os = "macos") {
+        ONCE.call_once(|| warn!("on macOS, the log is not safe against power failures; use Linux in production"));
+    }
 }
 
 /// Starts a node on listeners that are already bound to its `api` and `peer` addresses.

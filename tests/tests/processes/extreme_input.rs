@@ -69,6 +69,7 @@ async fn a_list_of_empty_jobs_is_rejected_before_it_is_decoded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn copies_of_an_event_stay_within_the_memory_limit() {
     let cluster = limited_cluster().await;
     let address = cluster.address(cluster.leader().await);

@@ -22,6 +22,7 @@ mod extreme_input;
 mod failover;
 mod fetch;
 mod floods;
+#[cfg(target_os = "linux")]
 mod full_disk;
 mod growth;
 mod identities;
@@ -29,6 +30,7 @@ mod invalid_input;
 mod job_operations;
 mod lifecycle;
 mod long_running;
+#[cfg(target_os = "linux")]
 mod machines;
 mod manual;
 mod membership;
@@ -52,5 +54,7 @@ mod tenants;
 mod test_server;
 mod unique;
 mod upgrade;
+#[cfg(target_os = "linux")]
+mod without_proc;
 mod worker_run;
 mod workflows;

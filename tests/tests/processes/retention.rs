@@ -112,6 +112,7 @@ async fn finished_jobs_can_be_searched_and_purged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 async fn successful_redrive_is_not_repeated_after_its_record_expires() {
     let mut cluster = Cluster::prepare("");
     let clocks = [1, 2, 3].map(|id| Clock::of(&mut cluster, id).unwrap());

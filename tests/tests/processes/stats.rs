@@ -90,6 +90,7 @@ async fn wait_for_output(top: &mut Child, words: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs `script` from util-linux")]
 async fn top_survives_failover_and_restores_terminal() {
     let ran = muster(&["top"], &[]).await;
     assert_eq!(ran.code, Some(2), "{ran:?}");

@@ -23,7 +23,7 @@ case $payload in
   retry) [ "$MUSTER_JOB_ATTEMPT" = 2 ] || exit 1 ;;
   reject) printf 'line 1 of the trace\nno such order\n' >&2; exit 65 ;;
   version) printf %s "$MUSTER_JOB_SCHEMA_VERSION" ;;
-  filtered) exec bash -c 'exec > >(tail --pid=$$ -s 0.1 -f /dev/null; cat); printf done' ;;
+  filtered) exec bash -c 'exec > >(while kill -0 $$ 2> /dev/null; do sleep 0.1; done; cat); printf done' ;;
   flood) head -c 300000 /dev/zero ;;
   hang) tail -f /dev/null & echo $! > "$1/$MUSTER_JOB_ID"; wait ;;
   gate) echo started >&2; cat "$1/gate" ;;
@@ -55,8 +55,13 @@ async fn grandchild(dir: &Path, job: JobId) -> u32 {
 
 async fn wait_until_killed(pid: u32) {
     let is_gone = async || {
-        let status = std::fs::read_to_string(format!("/proc/{pid}/stat"));
-        (!status.is_ok_and(|status| !status.contains(") Z "))).then_some(())
+        let mut ps = tokio::process::Command::new("ps");
+        let listed = ps
+            .args(["-o", "state=", "-p", &pid.to_string()])
+            .output()
+            .await
+            .unwrap();
+        matches!(listed.stdout.trim_ascii(), [] | [b'Z', ..]).then_some(())
     };
     eventually("the process is killed", LONG, is_gone).await;
 }

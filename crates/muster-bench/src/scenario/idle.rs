@@ -20,6 +20,10 @@ pub(crate) async fn run(bench: &mut Bench) -> Result<Vec<Operation>> {
         !bench.pids.is_empty(),
         "the idle scenario measures the server processes, so it requires --spawn or --server-pids"
     );
+    ensure!(
+        process::own_cpu_seconds().is_some(),
+        "the idle scenario measures the server processes, which is possible only on Linux"
+    );
     // The benchmark sends no requests during this scenario.
     sleep(SETTLE).await;
     let time = Duration::from_secs(bench.args.seconds.max(SECONDS_MIN));

@@ -30,6 +30,7 @@ fn families<'a>(scrape: &'a str, prefix: &str) -> BTreeSet<&'a str> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the process metrics")]
 async fn only_leader_exports_job_series_and_failover_does_not_recount() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;

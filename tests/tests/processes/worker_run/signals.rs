@@ -75,16 +75,9 @@ fn kill(signal: &str, pids: &[u32]) {
 }
 
 fn children(parent: u32) -> Vec<u32> {
-    let child = |entry: std::fs::DirEntry| {
-        let status = std::fs::read_to_string(entry.path().join("status")).ok()?;
-        let is_child = status.lines().any(|line| line == format!("PPid:\t{parent}"));
-        entry.file_name().to_str()?.parse().ok().filter(|_| is_child)
-    };
-    std::fs::read_dir("/proc")
-        .unwrap()
-        .flatten()
-        .filter_map(child)
-        .collect()
+    let listed = Command::new("pgrep").args(["-P", &parent.to_string()]).output();
+    let pids = String::from_utf8(listed.unwrap().stdout).unwrap();
+    pids.lines().map(|pid| pid.parse().unwrap()).collect()
 }
 
 async fn probe(address: &str, path: &str) -> String {
@@ -178,6 +171,7 @@ async fn sighup_drains_the_worker_and_makes_it_unready() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs a PID namespace")]
 async fn as_pid_1_the_worker_reaps_orphans_and_stops_on_sigterm() {
     // `kill -0` succeeds for a zombie.
     const SCRIPT: &str = r"

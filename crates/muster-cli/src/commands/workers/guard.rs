@@ -42,7 +42,7 @@ pub(super) fn own_binary() -> io::Result<PathBuf> {
     if link.exists() {
         Ok(link)
     } else {
-        std::env::current_exe()
+        std::env::current_exe().or_else(|error| std::env::args_os().next().map(PathBuf::from).ok_or(error))
     }
 }
 

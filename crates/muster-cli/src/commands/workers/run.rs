@@ -9,6 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use muster_client::{Worker, shutdown_signal};
 use muster_server::LogFormat;
+use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::guard::Guard;
@@ -30,6 +31,8 @@ const KILL_AFTER_SHUTDOWN: Duration = Duration::from_secs(2);
 const KILL_TIME: Duration = Duration::from_millis(500);
 /// How long the worker waits at exit for its queued log lines to be written.
 const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time allowed for the shell that tests whether SIGHUP is ignored.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The arguments of `muster worker run`.
 #[derive(Args, Debug)]
@@ -150,15 +153,25 @@ async fn shutdown(command: Arc<JobCommand>) {
 
 /// Waits for SIGHUP, unless the worker was started to ignore it, as with `nohup`.
 async fn hangup() {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    // SIGHUP is the lowest bit of the mask.
-    let is_ignored = ignored
-        .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-        .is_some_and(|mask| mask & 1 == 1);
-    if !is_ignored && let Ok(mut hangups) = signal(SignalKind::hangup()) {
+    if !is_hangup_ignored().await
+        && let Ok(mut hangups) = signal(SignalKind::hangup())
+    {
         hangups.recv().await;
     } else {
         std::future::pending::<()>().await;
     }
+}
+
+async fn is_hangup_ignored() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    if let Some(mask) = status.lines().find_map(|line| line.strip_prefix("SigIgn:")) {
+        // SIGHUP is the lowest bit of the mask.
+        return u64::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & 1 == 1);
+    }
+    // `sigaction` needs unsafe code. A child inherits ignored signals, so this shell survives only if SIGHUP is ignored.
+    let probe = Command::new("/bin/sh")
+        .args(["-c", "kill -HUP $$"])
+        .kill_on_drop(true)
+        .status();
+    matches!(tokio::time::timeout(PROBE_TIMEOUT, probe).await, Ok(Ok(status)) if status.success())
 }
