@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use muster_client::{Client, Context, JobError, RawPayload, Worker};
-use muster_net::ports::free_base_port;
 use muster_tests::{BackgroundWorker, Cluster, binary, muster};
-use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
+
+use crate::alone::dev::{free_dev_port, start_dev, stop_dev};
 
 /// The maximum run time of one code block from the manual.
 const LIMIT: Duration = Duration::from_secs(40);
@@ -302,23 +302,8 @@ async fn manual_commands_work_as_documented() {
 /// Runs the commands that `muster dev` prints at startup, exactly as they are shown.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_suggested_by_muster_dev_work() {
-    // `muster dev` derives twelve ports from the first one.
-    let offsets = [0, 100, 200, 400].map(|first| [first, first + 1, first + 2]);
-    let port = free_base_port(offsets.as_flattened()).unwrap().to_string();
-    let mut dev = Command::new(binary())
-        .args(["dev", "--port", &port, "--large-payloads"])
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .unwrap();
-    let mut lines = BufReader::new(dev.stdout.take().unwrap()).lines();
-    let mut screen = Vec::new();
-    while !screen.last().is_some_and(|line: &String| line.contains("Ctrl-C")) {
-        let line = tokio::time::timeout(LIMIT, lines.next_line()).await;
-        let line = line.expect("a screen").unwrap();
-        screen.push(line.unwrap_or_else(|| panic!("`muster dev` exited after {screen:#?}")));
-    }
+    let port = free_dev_port();
+    let (dev, screen) = start_dev(port, &["--large-payloads"], Stdio::inherit()).await;
     let commands: Vec<_> = screen
         .iter()
         .filter_map(|line| line.strip_prefix("  muster "))
@@ -339,13 +324,7 @@ async fn commands_suggested_by_muster_dev_work() {
     );
     let ran = Command::new("sh").args(["-c", &large]).output().await.unwrap();
     assert!(ran.status.success(), "{ran:?}");
-    let stop = format!("kill -INT {}", dev.id().unwrap());
-    assert!(Command::new("sh").args(["-c", &stop]).status().await.unwrap().success());
-    let ended = tokio::time::timeout(LIMIT, dev.wait())
-        .await
-        .expect("Ctrl-C stops it")
-        .unwrap();
-    assert_eq!(ended.code(), Some(0));
+    stop_dev(dev).await;
     let data = screen
         .iter()
         .find_map(|line| line.trim().strip_prefix("data"))

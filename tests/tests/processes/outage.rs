@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 const LONG: Duration = Duration::from_mins(1);
 
 /// Enqueues and fetches a job with the given options, and returns its lease.
-async fn running(address: &str, job: Value) -> Value {
+pub async fn running(address: &str, job: Value) -> Value {
     call_json(address, "JobService/Enqueue", json!({ "job": job })).await;
     let fetched = call_json(
         address,
@@ -22,7 +22,7 @@ async fn running(address: &str, job: Value) -> Value {
     json!({ "jobId": fetched["jobs"][0]["id"], "fence": fetched["jobs"][0]["fence"] })
 }
 
-async fn heartbeat(address: &str, lease: &Value) -> Value {
+pub async fn heartbeat(address: &str, lease: &Value) -> Value {
     call_json(address, "WorkerService/Heartbeat", json!({ "note": lease })).await
 }
 
@@ -114,20 +114,6 @@ async fn killing_all_nodes_costs_a_running_job_one_crash() {
             .starts_with("node 1 failed"),
         "{job}"
     );
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn heartbeats_keep_a_lease_of_one_second() {
-    let cluster = Cluster::start().await;
-    let address = cluster.address(cluster.leader().await);
-    let other = running(&address, json!({ "kind": "b", "heartbeatTimeout": "60s" })).await;
-    let lease = running(&address, json!({ "kind": "a", "heartbeatTimeout": "1s" })).await;
-    // This starts a round of heartbeats, and the next regular round is a second later.
-    heartbeat(&address, &other).await;
-    for _ in 0..5 {
-        let response = heartbeat(&address, &lease).await;
-        assert!(response["timeLeft"].is_string(), "{response}");
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
