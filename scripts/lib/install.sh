@@ -1,0 +1,188 @@
+# Installs tools and libraries. Root uses the system's package manager. Everything else goes into the cache.
+# MUSTER_INSTALL=no turns off the installation of the tools in tools.txt.
+
+export PIP_DISABLE_PIP_VERSION_CHECK=1
+
+# with_deadline COMMAND...: stops a download that takes more than 20 minutes.
+with_deadline() {
+  if has timeout; then timeout --foreground 1200 "$@"; else perl -e 'alarm 1200; exec @ARGV or die "$ARGV[0]: $!\n"' "$@"; fi
+}
+
+# Prints this system's column of tools.txt, followed by its command for installing packages.
+package_manager() {
+  if ! is_linux; then echo 6 brew install
+  elif has apt-get; then echo 3 apt-get install -y --no-install-recommends
+  elif has dnf; then echo 4 dnf install -y --setopt=strict=0
+  elif has pacman; then echo 5 pacman -S --needed --noconfirm
+  elif has brew; then echo 6 brew install
+  fi
+}
+
+install_command() { package_manager | cut -d' ' -f2-; }
+
+# system_packages TOOL...: prints the tools' packages for this system, on one line.
+system_packages() {
+  local tool column
+  column=$(package_manager | cut -d' ' -f1)
+  [ -n "$column" ] || return 0
+  for tool; do field tools "$tool" "$column"; done | sort -u | paste -s -d' ' -
+}
+
+may_install() { [ "${MUSTER_INSTALL:-}" != no ]; }
+system_can_install() { may_install && [ "$(id -u)" = 0 ] && [ -n "$(system_packages "$@")" ]; }
+conda_can_install() { may_install && has conda && [ -n "$(field tools "$1" 7)" ]; }
+can_unpack() { may_install && [[ $1 = *prometheus* ]] && has debian; }
+can_install() { system_can_install "$1" || conda_can_install "$1" || can_unpack "$1"; }
+
+# report_missing TOOL...: lists these missing tools, and the command for those that the user must install.
+report_missing() {
+  [ $# -gt 0 ] || return 0
+  local tool manual='' packages sudo='sudo '
+  say "this machine lacks:"
+  for tool; do
+    if can_install "$tool"; then
+      echo "      $(field tools "$tool" 2) (will be installed)"
+    else
+      echo "      $(field tools "$tool" 2)"
+      manual="$manual $tool"
+    fi
+  done
+  packages=$(system_packages $manual)
+  if [ "$(id -u)" = 0 ] || [[ $(install_command) = brew* ]]; then sudo=; fi
+  if [[ $manual = *compiler* ]] && ! is_linux; then echo "    To install the compiler, run: xcode-select --install"; fi
+  [ -z "$packages" ] || echo "    To install the missing packages, run: $sudo$(install_command) $packages"
+  if [ -n "$manual" ] && ! has conda; then echo "    With micromamba, mamba or conda on the PATH, the scripts install most tools without root."; fi
+} >&2
+
+# install_packages PACKAGE...: installs system packages.
+install_packages() {
+  say "installing $*"
+  if has apt-get; then with_deadline apt-get update -qq || return; fi
+  # shellcheck disable=SC2046 # The command has several words.
+  DEBIAN_FRONTEND=noninteractive with_deadline $(install_command) "$@" >/dev/null
+}
+
+# install_conda NAME PACKAGE...: installs packages from conda-forge into $CACHE/conda/NAME, once.
+install_conda() {
+  local client dir=$CACHE/conda/$1
+  shift
+  [ "$(cat "$dir/complete" 2>/dev/null)" != "$*" ] || return 0
+  client=$(conda_client) || die "installing $* requires micromamba, mamba or conda"
+  say "installing $* from conda-forge into $dir"
+  rm -rf "$dir"
+  mkdir -p "$CACHE/conda"
+  with_deadline "$client" create --yes --quiet --prefix "$dir" --override-channels --channel conda-forge "$@" >&2 &&
+    echo "$*" >"$dir/complete"
+}
+
+# Unpacks Debian's packages into the cache, because installing them would start a service that listens on all interfaces.
+unpack_prometheus() {
+  local package dir=$CACHE/prometheus
+  say "unpacking Prometheus into $dir"
+  [ "$(id -u)" != 0 ] || with_deadline apt-get update -qq || return
+  rm -rf "$dir"
+  mkdir -p "$dir"
+  # Newer distributions have a separate package for promtool.
+  for package in prometheus promtool; do
+    [ -x "$dir/usr/bin/$package" ] ||
+      (cd "$dir" && with_deadline apt-get download -qq "$package" && dpkg-deb --extract "$package"_*.deb . && rm ./*.deb) || return
+  done
+  touch "$dir/usr/complete"
+  use_cached_tools
+}
+
+# Puts the cached tools first on the PATH, because the system's versions were missing or too old.
+use_cached_tools() {
+  local marker dir
+  for marker in "$CACHE"/{conda/tool-*,prometheus/usr}/complete; do
+    dir=${marker%/*}/bin
+    if [ -e "$marker" ] && [[ :$PATH: != *:"$dir":* ]]; then PATH=$dir:$PATH; fi
+  done
+  # Debian omits this directory, with pgbouncer and nft, from the PATH of ordinary users.
+  if has debian && [[ :$PATH: != *:/usr/sbin:* ]]; then PATH=$PATH:/usr/sbin; fi
+  if [ -e "$CACHE/conda/tool-libclang/complete" ]; then export LIBCLANG_PATH=${LIBCLANG_PATH:-$CACHE/conda/tool-libclang/lib}; fi
+}
+
+# install_tools TOOL...: installs those of the missing tools that it can.
+install_tools() {
+  local tool tools
+  tools=$(missing "$@")
+  if can_unpack "$tools" && unpack_prometheus; then tools=${tools/prometheus/}; fi
+  if system_can_install $tools; then
+    # shellcheck disable=SC2046 # One word per package.
+    install_packages $(system_packages $tools) || say "the package manager failed; its package lists may need an update"
+  fi
+  for tool in $tools; do
+    if ! has "$tool" && conda_can_install "$tool"; then
+      install_conda "tool-$tool" "$(field tools "$tool" 7)" || say "conda-forge did not provide $(field tools "$tool" 2)"
+      use_cached_tools
+    fi
+  done
+}
+
+# require TOOL...: installs the missing tools, or lists them and exits.
+require() {
+  local tool
+  install_tools "$@"
+  for tool; do
+    if ! has "$tool"; then
+      # shellcheck disable=SC2046 # One word per tool.
+      MUSTER_INSTALL=no report_missing $(missing "$@")
+      die "cannot continue without $(field tools "$tool" 2)"
+    fi
+  done
+}
+
+# require_conda PROGRAM PACKAGE: puts PROGRAM on the PATH, from conda-forge unless it is already installed.
+require_conda() {
+  ! has "$1" || return 0
+  install_conda "$@"
+  PATH=$PATH:$CACHE/conda/$1/bin
+}
+
+# require_debian PACKAGE...: installs the missing Debian packages, or lists them and exits.
+require_debian() {
+  local package packages=
+  require debian
+  for package; do
+    [ "$(dpkg-query --show --showformat '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || packages="$packages $package"
+  done
+  [ -n "$packages" ] || return 0
+  { may_install && [ "$(id -u)" = 0 ]; } || die "packages are missing; install them with: sudo apt-get install$packages"
+  install_packages $packages
+}
+
+# python_environment FILE: sets VENV to a cached virtual environment with the requirements in FILE.
+python_environment() {
+  local python
+  install_tools python3.12
+  require python
+  python=$(find_python 11)
+  VENV=$CACHE/python-$({ "$python" -VV; cat "$1"; } | checksum)
+  [ ! -e "$VENV/complete" ] || return 0
+  say "installing the Python libraries in $VENV"
+  "$python" -m venv --clear "$VENV"
+  with_deadline "$VENV/bin/python" -m pip install --quiet --no-compile --requirement "$1"
+  touch "$VENV/complete"
+}
+
+# use_python [FILE]: activates a Python environment, by default that of the tests and linters.
+use_python() {
+  # The tests start many interpreters, which take several times as long without cached bytecode.
+  unset PYTHONDONTWRITEBYTECODE
+  export PYTHONPYCACHEPREFIX=$CACHE/bytecode PYTHONPATH=$ROOT/tests/harness MYPYPATH=$ROOT/tests/harness
+  python_environment "${1:-$ROOT/tests/requirements.txt}"
+  PATH=$VENV/bin:$PATH
+}
+
+# use_node_modules DIRECTORY: installs a package's npm dependencies if they are missing or outdated, and puts their programs on the PATH.
+use_node_modules() {
+  local wanted
+  require node
+  wanted=$(checksum <"$1/package-lock.json")
+  if [ "$(cat "$1/node_modules/.complete" 2>/dev/null)" != "$wanted" ]; then
+    in_directory "$1" with_deadline npm ci --ignore-scripts --no-audit --no-fund --loglevel error
+    echo "$wanted" >"$1/node_modules/.complete"
+  fi
+  PATH=$1/node_modules/.bin:$PATH
+}
