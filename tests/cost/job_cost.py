@@ -1,7 +1,8 @@
 """Counts the instructions, allocations and log bytes that a job costs, and compares them with `baseline.json`.
 
 Real nodes run under Valgrind's Callgrind, so the counts cover the whole server and hardly depend on the speed of the
-machine. The counts of a cluster that is idle for the same time are subtracted, which removes startup and timers.
+machine. Counting starts when the cluster has a leader. The counts of a cluster that is idle for the same time are
+subtracted, which removes timers and the shutdown.
 """
 
 import argparse
@@ -54,19 +55,22 @@ def run(*command: str | Path) -> str:
 
 @contextlib.contextmanager
 def profiled_cluster(muster: Path, work: Path, size: int) -> Iterator[list[str]]:
-    """Runs the nodes under Callgrind, and yields the arguments with which a client reaches them."""
+    """Runs the nodes under Callgrind, and yields the arguments with which a client reaches the leader."""
     callgrind = ["valgrind", "--tool=callgrind", "--quiet", "--compress-strings=no", "--fair-sched=yes"]
     with muster_harness.Cluster(
         work, size, SETTINGS, name="cost", listeners=(), wrapper=callgrind, binary=str(muster), timeout=TIMEOUT_SECONDS
     ) as cluster:
-        client = ["--address", cluster.url(1)]
-        cluster.wait_until(lambda: run(muster, "tenant", "list", *client), "the cluster responds")
+        cluster.wait_until(lambda: cluster.cli("tenant", "list"), "the cluster responds")
+        client = ["--address", cluster.url(cluster.leader())]
+        # The work during the first election depends on timing, and can equal several percent of a workload.
+        for process in cluster.nodes.values():
+            run("vgdb", f"--pid={process.pid}", "zero")
         yield client
         cluster.stop(*reversed(cluster.ids))
 
 
 def count(muster: Path, nodes: int, load: Callable[[list[str]], object]) -> tuple[Counts, float]:
-    """Returns the totals of one cluster's lifetime, and how many seconds `load` took."""
+    """Returns the totals of one cluster, and how many seconds `load` took."""
     with tempfile.TemporaryDirectory(prefix="muster-cost-") as directory:
         work = Path(directory)
         with profiled_cluster(muster, work, nodes) as client:
