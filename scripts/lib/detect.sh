@@ -71,11 +71,12 @@ has_python() { find_python 11; }
 has_python3_12() { find_python 12; }
 has_node() { command -v npm && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; }
 
+# The tests need all programs in one directory, but the PATH may have links to only some of them.
 has_postgres() {
   local dir
   for dir in "${MUSTER_POSTGRES_BIN:-}" "$(dirname "$(command -v postgres)")" "$(pg_config --bindir)" \
     /usr/lib/postgresql/*/bin /usr/pgsql-*/bin {/opt/homebrew,/usr/local}/opt/postgresql*/bin; do
-    if [ -x "$dir/initdb" ] && "$dir/postgres" --version | awk '{ ok = $3 + 0 >= 14 } END { exit !ok }'; then
+    if ls "$dir"/{initdb,pg_basebackup,psql} && "$dir/postgres" --version | awk '{ ok = $3 + 0 >= 14 } END { exit !ok }'; then
       export MUSTER_POSTGRES_BIN=$dir
       return 0
     fi

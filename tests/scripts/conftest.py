@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-UTILITIES = "awk bash cat cksum cut date dirname env getconf git grep head mkdir paste rm sed sort touch tr wc xargs"
+UTILITIES = "awk bash cat cksum cut date dirname env getconf git grep head ls mkdir paste rm sed sort touch tr wc xargs"
 
 
 class Checkout:

@@ -29,3 +29,13 @@ def test_every_tool_of_a_stage_is_declared(checkout):
     tools = checkout.run("bash", "-c", ". scripts/lib.sh; rows stages | awk -F '  +' '{ print $5 }'")
     declared = checkout.run("bash", "-c", ". scripts/lib.sh; rows tools | awk -F '  +' 'NF == 7 { print $1 }'")
     assert {"python", "node"} < set(tools.replace("?", "").split()) <= set(declared.split())
+
+
+def test_postgres_directory_must_have_the_client_programs(checkout):
+    for name in ["postgres", "initdb"]:
+        checkout.program(name, "echo postgres '(PostgreSQL)' 17.2")
+    detect = ". scripts/lib.sh; has postgres; echo $MUSTER_POSTGRES_BIN"
+    assert checkout.run("bash", "-c", detect) != f"{checkout.bin}\n"
+    for name in ["psql", "pg_basebackup"]:
+        checkout.program(name)
+    assert checkout.run("bash", "-c", detect) == f"{checkout.bin}\n"
