@@ -61,12 +61,15 @@ def profiled_cluster(muster: Path, work: Path, size: int) -> Iterator[list[str]]
         work, size, SETTINGS, name="cost", listeners=(), wrapper=callgrind, binary=str(muster), timeout=TIMEOUT_SECONDS
     ) as cluster:
         cluster.wait_until(lambda: cluster.cli("tenant", "list"), "the cluster responds")
-        client = ["--address", cluster.url(cluster.leader())]
+        leader = cluster.leader()
         # The work during the first election depends on timing, and can equal several percent of a workload.
         for process in cluster.nodes.values():
             run("vgdb", f"--pid={process.pid}", "zero")
-        yield client
-        cluster.stop(*reversed(cluster.ids))
+        yield ["--address", cluster.url(leader)]
+        # Otherwise the leader tries to hand over to a node that is stopping too, at a cost that depends on timing.
+        for follower in set(cluster.ids) - {leader}:
+            cluster.cli("cluster", "drain", follower, "--no-wait")
+        cluster.stop(*cluster.ids)
 
 
 def count(muster: Path, nodes: int, load: Callable[[list[str]], object]) -> tuple[Counts, float]:
