@@ -1,10 +1,10 @@
 """Idle consumers cost no log entries."""
 
-import time
+import json
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster import Cluster
-from muster_harness import eventually
+from muster_harness import run_cli
 from queues import Queue, bodies, numbers
 from tenant import Tenant
 
@@ -12,7 +12,6 @@ POLLS_PER_NODE = 80
 
 
 def test_idle_long_polls_add_no_log_entries(tmp_path):
-    hour = time.time() // 3600
     # A new cluster, in which no timer of another test fires.
     with Cluster(tmp_path) as cluster, ThreadPoolExecutor(3 * POLLS_PER_NODE) as threads:
         tenant = Tenant(cluster)
@@ -24,15 +23,16 @@ def test_idle_long_polls_add_no_log_entries(tmp_path):
             options = {"WaitTimeSeconds": seconds, "MaxNumberOfMessages": 1}
             return [threads.submit(queue.receive, **options) for queue in queues * POLLS_PER_NODE]
 
-        def applied_index():
-            return cluster.json("cluster", "status")["applied_index"]
-
-        # The first use of a key in each hour is recorded in the log.
-        eventually(lambda: all(key["used_at"] for key in cluster.json("key", "list")))
-        before = applied_index()
         assert not any(poll.result() for poll in poll_all(3))
-        assert applied_index() == before or time.time() // 3600 != hour
 
         polls = poll_all(20)
         queues[0].send_all(numbers(len(polls)))
         assert sorted(body for poll in polls for body in bodies(poll.result())) == numbers(len(polls))
+
+        leader = cluster.leader()
+        cluster.stop(leader)
+        log = run_cli(tmp_path, "log", "dump", "--data", f"node-{leader}", "--output", "json").splitlines()
+
+    commands = [name for entry in log for command in json.loads(entry).get("commands", []) for name in command]
+    # These create the cluster, the tenant, its keys and the queue, and record the first use of each key.
+    assert set(commands[: commands.index("EnqueueMany")]) <= {"Bootstrap", "SetLevel", "Audited", "Identity"}
