@@ -179,6 +179,21 @@ def run_subprocess(directory: str):
         announce(directory)
 
 
+@app.job("shell", max_attempts=1)
+def shell(script: str) -> int:
+    return subprocess.call(["/bin/sh", "-c", script])
+
+
+@app.job("print-until-released", max_attempts=1)
+def print_until_released(directory: str) -> None:
+    announce(directory)
+    released = False
+    while not released:
+        released = Path(directory, "release").exists()
+        for stream in (sys.stdout, sys.stderr):
+            print("line" * 1_000, file=stream, flush=True)
+
+
 @app.job("configure-terminal", max_attempts=1)
 def configure_terminal() -> int:
     """Does what ffmpeg does when it starts."""

@@ -21,6 +21,7 @@ from .board import Board
 from .isolated import IsolatedRunner
 from .loader import configure_logging, load_app
 from .runner import Runner
+from .streams import detach_from_process_manager
 from .system import signal_on_parent_exit, stop_signals
 
 
@@ -34,6 +35,7 @@ def main(pipe: Connection, board: Board, isolated: bool, target: str, log_level:
     os.register_at_fork(after_in_child=_restore_signals)
     signal_on_parent_exit(signal.SIGKILL)
     faulthandler.enable()
+    detach_from_process_manager()
     status = 0
     try:
         app = load_app(target)

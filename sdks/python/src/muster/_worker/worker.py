@@ -22,6 +22,7 @@ from .health import parse_address, serve_health
 from .loader import configure_logging, load_app
 from .processes import Limits
 from .reload import is_reloaded, run_with_reload
+from .streams import ignore_closed_output
 from .supervisor import Plan, Supervisor
 from .system import exit_on_sigterm_as_init, stop_signals
 
@@ -91,6 +92,7 @@ class Worker:
         Reconnects indefinitely. Raises `NotDone` if the cluster rejects the worker, and `WorkerError` if the
         application cannot be loaded.
         """
+        ignore_closed_output()
         if self._reload and not is_reloaded():
             with self._stopping_on_signals():
                 return run_with_reload(self._events)
