@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import inspect
 import sys
 import types
 import typing
@@ -35,18 +36,35 @@ MAPPINGS: dict[Any, type] = {
 UNIONS = (typing.Union, types.UnionType)
 
 
+if sys.version_info >= (3, 14):
+    # Annotations are evaluated when they are read, which by default fails for names that are not defined.
+    from annotationlib import Format, get_annotations
+
+    def signature_of(function: abc.Callable[..., Any]) -> inspect.Signature:
+        return inspect.signature(function, annotation_format=Format.FORWARDREF)
+
+    def unresolved_annotations(target: Any) -> dict[str, Any]:
+        return get_annotations(target, format=Format.FORWARDREF)
+
+else:
+    signature_of = inspect.signature
+
+    def unresolved_annotations(target: Any) -> dict[str, Any]:
+        return getattr(target, "__annotations__", {})
+
+
 def annotations_of(target: Any) -> dict[str, Any]:
     """Resolves annotations one at a time, so that a name imported only for type checking disables only its own."""
     try:
         return typing.get_type_hints(target)
-    except (NameError, TypeError):
+    except (NameError, AttributeError, TypeError):
         module = sys.modules.get(getattr(target, "__module__", ""))
         resolved: dict[str, Any] = {}
-        for name, annotation in getattr(target, "__annotations__", {}).items():
+        for name, annotation in unresolved_annotations(target).items():
             single = types.SimpleNamespace(__annotations__={name: annotation})
             try:
                 resolved |= typing.get_type_hints(single, vars(module) if module else {})
-            except (NameError, TypeError):
+            except (NameError, AttributeError, TypeError):
                 resolved[name] = Any
         return resolved
 

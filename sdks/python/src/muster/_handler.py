@@ -9,7 +9,7 @@ from typing import Any
 
 from . import _json, _models, _roundtrip, _unset
 from . import _values as check
-from ._annotations import annotations_of
+from ._annotations import annotations_of, signature_of
 from ._context import Context
 from ._errors import DecodeError, DecryptionError, InvalidArgument
 from ._outcomes import Encrypted, InvalidPayload
@@ -39,7 +39,7 @@ class Handler:
         #: If set, this runs the job instead of `function`, as part of a group.
         self.run_in_group: Callable[[Context, dict[str, Any]], Awaitable[Any]] | None = None
         self.versions = (1, 2**32 - 1) if versions is None else _versions(versions)
-        self._signature = inspect.signature(function)
+        self._signature = signature_of(function)
         parameters = self._signature.parameters.values()
         for parameter in () if raw else parameters:
             if parameter.kind in (parameter.POSITIONAL_ONLY, parameter.VAR_POSITIONAL):

@@ -16,7 +16,17 @@ from typing import Any
 from uuid import UUID
 
 from . import _models
-from ._annotations import COLLECTIONS, MAPPINGS, UNIONS, element_types, field_types, is_named_tuple, is_record, unwrap
+from ._annotations import (
+    COLLECTIONS,
+    MAPPINGS,
+    UNIONS,
+    element_types,
+    field_types,
+    is_named_tuple,
+    is_record,
+    unresolved_annotations,
+    unwrap,
+)
 from ._errors import DecodeError, InvalidArgument
 
 CONTENT_TYPE = "application/json"
@@ -165,7 +175,7 @@ def _convert(field: str, value: Any, annotation: Any) -> Any:
         hints = field_types(origin, arguments)
         # `__required_keys__` does not recognise `NotRequired` in annotations that are strings.
         absent = getattr(origin, "__required_keys__", set()) - value.keys()
-        missing = [name for name in absent if "NotRequired[" not in str(origin.__annotations__[name])]
+        missing = [name for name in absent if "NotRequired[" not in str(unresolved_annotations(origin)[name])]
         if missing:
             raise DecodeError(f"{field}: missing {', '.join(sorted(missing))}")
         return origin(**{key: convert(f"{field}.{key}", item, hints.get(key, Any)) for key, item in value.items()})
