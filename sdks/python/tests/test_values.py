@@ -222,9 +222,11 @@ def modified_cart():
     return cart
 
 
-ALTERED = [
+SECRET = [
     (Login, Login(password="hunter2"), "value.password is a secret"),
     (Any, [Login(password="hunter2")], "value[0].password is a secret"),
+]
+ALTERED = [
     (Doubled, Doubled(count=1), "value.count would change from 2 to 4"),
     (Cat | Dog, Dog(name="Rex"), "value would change from a Dog to a Cat"),
     (datetime | date, date(2030, 1, 2), "value would change from a date to a datetime"),
@@ -239,7 +241,7 @@ PARTLY_LOST = [
 ]
 
 
-@pytest.mark.parametrize(("annotation", "value", "message"), ALTERED + PARTLY_LOST)
+@pytest.mark.parametrize(("annotation", "value", "message"), SECRET + ALTERED + PARTLY_LOST)
 def test_argument_that_would_change_is_rejected(annotation, value, message):
     with pytest.raises(muster.InvalidArgument) as error:
         deliver(annotation, value)
@@ -248,10 +250,14 @@ def test_argument_that_would_change_is_rejected(annotation, value, message):
 
 
 @pytest.mark.parametrize(("annotation", "value", "message"), ALTERED)
-def test_result_or_step_that_would_change_fails_the_job(annotation, value, message):
+def test_result_that_would_change_fails_the_job(annotation, value, message):
     returned = attempt(annotation, lambda: value)
     assert (returned.outcome, type(returned.exception).__name__) == ("dead", "ResultInvalid")
     assert message.replace("value", "result") in str(returned.exception)
+
+
+@pytest.mark.parametrize(("annotation", "value"), [case[:2] for case in SECRET + ALTERED])
+def test_step_that_would_change_fails_the_job(annotation, value):
     stepped = attempt(Any, lambda: muster.current().step("load", lambda: value, type=annotation) and None)
     assert (stepped.outcome, type(stepped.exception).__name__, stepped.steps) == ("dead", "StepUnreadable", {})
 
@@ -426,3 +432,77 @@ def test_failed_step_can_be_tried_again():
 def test_fractional_progress_is_rounded_down():
     [progress] = attempt(Any, lambda: muster.current().progress(2.5, 10.0)).progress
     assert (progress.done, progress.total) == (2, 10)
+
+
+def test_secret_in_a_result_is_stored_masked_with_a_warning(caplog):
+    muster._results._warn_of_secret.cache_clear()
+    assert attempt(Any, lambda: [Login(password="hunter2")]).result == [{"password": "**********"}]
+    assert attempt(Login, lambda: Login(password="hunter2")).result == Login(password="**********")
+    assert "contains a secret, which is stored masked" in caplog.text
+    assert "hunter2" not in caplog.text
+
+
+def test_private_attribute_is_omitted_with_one_warning(caplog):
+    class Page(BaseModel):
+        text: str
+        _words: list[str] | None = None
+
+    page = Page(text="two words")
+    page._words = page.text.split()
+    assert deliver(Page, page) == (Page(text="two words"), '{"text":"two words"}')
+    stepped = attempt(Any, lambda: muster.current().step("load", lambda: page, type=Page).text)
+    assert stepped.result == "two words"
+    assert caplog.text.count("Page._words is a private attribute") == 1
+
+
+def test_models_in_a_set_may_have_secrets_and_private_attributes():
+    class Account(BaseModel, frozen=True):
+        name: str
+        token: SecretStr | None = None
+        _visits: int = 0
+
+    visited = Account(name="Ada")
+    visited._visits = 1
+    assert deliver(set[Account], {visited})[0] == {Account(name="Ada")}
+    [returned] = attempt(set[Account], lambda: {Account(name="Ada", token="hunter2")}).result
+    assert returned.token == SecretStr("**********")
+
+
+DEFERRED_ANNOTATIONS = """
+import json
+from dataclasses import dataclass
+from datetime import date
+from typing import TYPE_CHECKING, TypedDict
+import muster
+if TYPE_CHECKING:
+    import json.stubs
+    from shop import Order, models
+
+@dataclass
+class Parcel:
+    order: Order
+    day: date
+
+class Label(TypedDict):
+    order: Order
+
+app = muster.App()
+
+@app.job("ship")
+def ship(order: Order | None, lines: list[models.Line], parcel: Parcel, label: Label) -> json.stubs.Array:
+    return [order, lines, parcel.day.year, label]
+"""
+
+
+@pytest.mark.parametrize("header", ["from __future__ import annotations", ""], ids=["strings", "deferred"])
+def test_name_that_is_imported_only_for_type_checking_disables_only_its_annotation(header, monkeypatch):
+    if not header and sys.version_info < (3, 14):
+        pytest.skip("deferred annotations need Python 3.14")
+    module = type(sys)("shipping")
+    monkeypatch.setitem(sys.modules, "shipping", module)
+    exec(header + DEFERRED_ANNOTATIONS, vars(module))
+    parcel = module.Parcel(1, date(2030, 1, 2))
+    job = module.ship.prepare(1, [2], parcel, {"order": 3})
+    assert testing.run(module.app, job).result == [1, [2], 2030, {"order": 3}]
+    with pytest.raises(muster.InvalidArgument, match="label: missing order"):
+        module.ship.prepare(1, [2], parcel, {})

@@ -21,6 +21,8 @@ def encode(kind: str, result: object, annotation: Any) -> bytes:
         data = result or b""
     else:
         data = _roundtrip.encode("result", result, annotation, complete=False)
+        if _roundtrip.is_masked(result, data):
+            _warn_of_secret(kind)
     # Decoding every collection again would slow down jobs whose annotations are correct.
     is_cheap = result is None or isinstance(result, str | int | float | bytes)
     if is_cheap and annotation is not Any and type(result) is not annotation and not _matches(result, data, annotation):
@@ -45,6 +47,14 @@ def _warn(kind: str, type_name: str) -> None:
         "stored intact, but JobHandle.result() will convert it or raise DecodeError",
         kind,
         type_name,
+    )
+
+
+@functools.lru_cache(maxsize=1_024)
+def _warn_of_secret(kind: str) -> None:
+    logging.getLogger("muster").warning(
+        "The result of %r contains a secret, which is stored masked. To store its value, give it a field_serializer",
+        kind,
     )
 
 

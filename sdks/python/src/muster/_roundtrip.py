@@ -8,6 +8,8 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import enum
+import functools
+import logging
 import reprlib
 from collections.abc import Iterable
 from datetime import date, time
@@ -26,7 +28,8 @@ _ABSENT = object()
 def encode(field: str, value: object, annotation: Any = Any, *, complete: bool = True) -> bytes:
     """Encodes a value that will be decoded as `annotation`. A value of the wrong type is left for its reader to reject.
 
-    Unless `complete`, the fields that a class does not serialise, or that the annotated class lacks, may be lost.
+    Unless `complete`, the fields that a class does not serialise, or that the annotated class lacks, may be lost, and
+    secrets may be masked.
     """
     data = _json.encode(field, value)
     if isinstance(value, _SCALARS):
@@ -58,7 +61,8 @@ def verify(field: str, sent: object, data: bytes, received: object, *, complete:
     if _equal(sent, received):
         return
     try:
-        problem = (_MASK in data and _find_secret(field, sent)) or _find_change(field, sent, received, complete)
+        secret = complete and _MASK in data and _find_secret(field, sent)
+        problem = secret or _find_change(field, sent, received, complete)
     except RecursionError:
         problem = f"{field} is nested too deeply"
     if problem:
@@ -90,9 +94,21 @@ def _is_sent(value: Any, name: str) -> bool:
     return not name.startswith("_") and not getattr(type(value).model_fields.get(name), "exclude", False)
 
 
+def is_masked(value: object, data: bytes) -> bool:
+    """Returns whether `data` has a mask in place of a secret of `value`."""
+    try:
+        return _MASK in data and _find_secret("", value) is not None
+    except RecursionError:
+        return False
+
+
+def _is_secret(value: object) -> bool:
+    return hasattr(value, "get_secret_value")
+
+
 def _find_secret(path: str, value: Any) -> str | None:
     children: Iterable[tuple[str, Any]] = ()
-    if hasattr(value, "get_secret_value"):
+    if _is_secret(value):
         return f"{path} is a secret, which Pydantic masks; give it a field_serializer that reveals it"
     if (fields := fields_of(value)) is not None:
         children = ((f"{path}.{name}", item) for name, item in fields.items() if _is_sent(value, name))
@@ -104,7 +120,7 @@ def _find_secret(path: str, value: Any) -> str | None:
 
 
 def _find_change(path: str, sent: Any, received: Any, complete: bool) -> str | None:
-    if _equal(sent, received):
+    if _equal(sent, received) or (not complete and _is_secret(sent)):
         return None
     children: Iterable[tuple[str, Any, Any]] = ()
     if (fields := fields_of(sent)) is not None:
@@ -121,7 +137,11 @@ def _find_change(path: str, sent: Any, received: Any, complete: bool) -> str | N
             children = ((f"{path}.{key}", item, received.get(key, other)) for (key, item), other in pairs)
     elif isinstance(sent, set | frozenset):
         if isinstance(received, set | frozenset) and any(type(item) not in _JSON_TYPES for item in received - sent):
-            return None if all(type(item) in _JSON_TYPES for item in sent - received) else f"{path} would change"
+            new = received - sent
+            for item in sent - received:
+                copies = (other for other in new if _models.is_model(item) and type(other) is type(item))
+                if type(item) not in _JSON_TYPES and all(_find_change(path, item, copy, complete) for copy in copies):
+                    return f"{path} would change"
     elif isinstance(sent, list | tuple):
         if isinstance(received, list | tuple):
             children = ((f"{path}[{at}]", *pair) for at, pair in enumerate(zip(sent, received, strict=False)))
@@ -143,8 +163,15 @@ def _find_changed_field(path: str, sent: Any, fields: dict[str, Any], received: 
             if problem := _find_change(f"{path}.{name}", item, arrived[name], complete):
                 return problem
         elif complete and _has_equality(item) and not _equal(item, arrived.get(name, _ABSENT)):
-            return f"{path}.{name} would be lost"
+            if name not in (getattr(sent, "__pydantic_private__", None) or ()):
+                return f"{path}.{name} would be lost"
+            _warn_of_private_attribute(f"{type(sent).__name__}.{name}")
     return None
+
+
+@functools.lru_cache(maxsize=1_024)
+def _warn_of_private_attribute(name: str) -> None:
+    logging.getLogger("muster").warning("%s is a private attribute, so its value is not sent", name)
 
 
 def _find_changed_scalar(path: str, sent: Any, received: Any) -> str | None:
