@@ -1,3 +1,4 @@
+import { brand } from "../core/brand.js";
 import * as check from "../core/check.js";
 import { InvalidArgumentError, MusterError, type RequestError } from "../core/errors.js";
 import { traceSend } from "../core/tracing.js";
@@ -25,6 +26,8 @@ export class BulkEnqueueError extends MusterError {
     super(`${errors.length} of ${results.length} enqueues failed: ${cause?.message}`, { cause });
   }
 }
+
+brand({ BulkEnqueueError });
 
 export async function enqueue<Result>(scope: Scope, request: JobRequest<Result>): Promise<EnqueuedJob<Result>> {
   const builder = new SpecBuilder(scope);

@@ -1,4 +1,5 @@
 import type { StandardSchemaV1 } from "@standard-schema/spec";
+import { brand } from "../core/brand.js";
 import * as check from "../core/check.js";
 import { signalOwner, toPayload } from "../core/codec.js";
 import { MusterError, NEEDS_UPGRADE, needsUpgrade, NotDoneError, RequestError } from "../core/errors.js";
@@ -51,6 +52,8 @@ export class JobFailedError extends MusterError {
     super(`Job ${job.id} is ${job.state}${job.error ? `: ${job.error.class}: ${job.error.message}` : ""}`);
   }
 }
+
+brand({ JobFailedError });
 
 /** Python stores `None` as an empty result, so an empty result is `null` for a schema that rejects `undefined`. */
 export async function validateResult(schema: StandardSchemaV1 | undefined, result: unknown): Promise<unknown> {

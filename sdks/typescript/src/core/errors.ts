@@ -1,4 +1,5 @@
 import { types } from "node:util";
+import { brand } from "./brand.js";
 
 /** Base class of the errors that this package throws. */
 export class MusterError extends Error {
@@ -72,6 +73,16 @@ export class OutcomeUnknownError extends RequestError {
 export class WaitTimeoutError extends MusterError {
   override name = "WaitTimeoutError";
 }
+
+brand({
+  MusterError,
+  InvalidArgumentError,
+  DecryptionError,
+  RequestError,
+  NotDoneError,
+  OutcomeUnknownError,
+  WaitTimeoutError,
+});
 
 export const NEEDS_UPGRADE = "Durable functions need release 0.4 on every node and `muster cluster upgrade`";
 

@@ -2,6 +2,7 @@
 
 import { inspect, types } from "node:util";
 import type { JobFailure } from "../client/info.js";
+import { brand } from "../core/brand.js";
 import * as check from "../core/check.js";
 import type { Codec } from "../core/codec.js";
 import { messageOf } from "../core/errors.js";
@@ -74,6 +75,8 @@ export class JobStopped extends Error {
     super(STOP_MESSAGES[reason]);
   }
 }
+
+brand({ Permanent, Retry, Snooze, Throttled, JobStopped });
 
 /** A failure that the worker itself detects, under the error class that all Muster clients use for it. */
 export function workerError(type: typeof Permanent | typeof Retry, name: string, cause: unknown): Error {

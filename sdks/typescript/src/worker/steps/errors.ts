@@ -1,4 +1,5 @@
 import type { JobFailure, JobState } from "../../client/info.js";
+import { brand } from "../../core/brand.js";
 import { DecryptionError, InvalidArgumentError, messageOf, NEEDS_UPGRADE, RequestError } from "../../core/errors.js";
 import { Permanent, Retry, workerError } from "../outcome.js";
 
@@ -34,6 +35,8 @@ export class ChildFailed extends StepFailed {
 export class StepMismatch extends Retry {
   override name = "StepMismatch";
 }
+
+brand({ StepFailed, ChildFailed, StepMismatch });
 
 /** The error for a step that the cluster did not store. */
 export function notKept(type: typeof Permanent | typeof Retry, cause: unknown): Error {
