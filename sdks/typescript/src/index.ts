@@ -19,9 +19,10 @@ export {
   type JobRequest,
 } from "./client/job.js";
 export type { Backoff, EventWait, JobOptions, Priority, Unique } from "./client/options.js";
-export type { Outbox, OutboxConnection, OutboxOptions } from "./client/outbox.js";
+export type { Outbox, OutboxOptions } from "./client/outbox.js";
 export type { CatchUp, ScheduleInfo, ScheduleOptions, Schedules } from "./client/schedules.js";
 export type { EnqueueMiddleware } from "./client/scope.js";
+export type { OutboxConnection } from "./client/transaction.js";
 export type { CancelOptions, WaitOptions } from "./client/wait.js";
 export type { WatchToken, WatchTokenOptions } from "./client/watch-token.js";
 export type { Dependency, WorkflowHandle, WorkflowInfo, WorkflowJobs, WorkflowOptions } from "./client/workflows.js";

@@ -76,6 +76,64 @@ describe("outbox", () => {
     }).finally(child.destroy);
   }
 
+  /** A job whose input is validated when `proceed` is called. */
+  function delayedJob(kind) {
+    let proceed;
+    const gate = new Promise((resolve) => (proceed = () => resolve(true)));
+    return [defineJob(kind, { input: z.number().refine(() => gate) }), proceed];
+  }
+
+  async function takeRows(kind) {
+    return (await pool.query("DELETE FROM muster_outbox WHERE kind = $1", [kind])).rowCount;
+  }
+
+  for (const [earlier, later, isInserted] of [
+    ["BEGIN", "ROLLBACK", false],
+    ["BEGIN", "ROLLBACK; BEGIN", false],
+    ["BEGIN; SAVEPOINT part", "ROLLBACK TO part", false],
+    ["BEGIN; SAVEPOINT part", "ROLLBACK TO part; COMMIT", false],
+    ["BEGIN; SAVEPOINT part", "RELEASE part", true],
+    ["BEGIN", "COMMIT", true],
+    ["SELECT 'autocommit'", "SELECT 'autocommit'", true],
+  ]) {
+    test(`an enqueue after ${earlier} that is overtaken by ${later}`, async (t) => {
+      const client = await pool.connect();
+      t.after(() => client.release(true));
+      const [job, proceed] = delayedJob("overtaken");
+      await client.query(earlier);
+      const outbox = muster.outbox(client);
+      const calls = Promise.allSettled([
+        outbox.enqueue(job, 1),
+        outbox.enqueueMany([job.with(2), job.with(3, { tenant: "other" })]),
+      ]);
+      await client.query(later);
+      proceed();
+      const results = await calls;
+      await client.query("COMMIT");
+      assert.equal(await takeRows(job.kind), isInserted ? 3 : 0);
+      for (const { reason } of results) assert.match(reason?.message ?? "", isInserted ? /^$/ : /was rolled back/);
+    });
+  }
+
+  test("a rollback directly after the call covers plain and compressed jobs", async (t) => {
+    const client = await pool.connect();
+    t.after(() => client.release(true));
+    const job = defineJob("direct");
+    await client.query("BEGIN");
+    const calls = [false, true].map((compress) => muster.outbox(client).enqueue(job, 1, { compress }));
+    await Promise.all([calls[0], assert.rejects(calls[1], /was rolled back/), client.query("ROLLBACK")]);
+    assert.equal(await takeRows(job.kind), 0);
+  });
+
+  test("a rejection by an asynchronous schema leaves the transaction usable", async () => {
+    const job = defineJob("positive", { input: z.number().refine(async (number) => number > 0) });
+    await transaction("COMMIT", async (client) => {
+      await assert.rejects(muster.outbox(client).enqueue(job, 0), { name: "InvalidArgumentError" });
+      await muster.outbox(client).enqueue(job, 1);
+    });
+    assert.equal(await takeRows(job.kind), 1);
+  });
+
   test("the example in the manual", async (t) => {
     const sendReceipt = defineJob("receipt.send");
     const client = await pool.connect();

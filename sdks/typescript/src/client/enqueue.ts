@@ -39,9 +39,8 @@ export async function enqueue<Result>(scope: Scope, request: JobRequest<Result>)
 }
 
 /** Builds the specs of a list of jobs. An error names the position of the invalid job. */
-export async function buildAll(scope: Scope, requests: readonly JobRequest[], max: number): Promise<JobSpecJson[]> {
-  const builder = new SpecBuilder(scope);
-  const specs = Array.from(check.list("jobs", requests, max), (request, index) => {
+export function buildEach(builder: SpecBuilder, requests: readonly JobRequest[], max: number): JobSpecJson[] {
+  return Array.from(check.list("jobs", requests, max), (request, index) => {
     try {
       return builder.standalone(request);
     } catch (error) {
@@ -49,6 +48,11 @@ export async function buildAll(scope: Scope, requests: readonly JobRequest[], ma
       throw new InvalidArgumentError(`jobs[${index}].${error.field}`, error.message.slice(error.field.length + 2));
     }
   });
+}
+
+export async function buildAll(scope: Scope, requests: readonly JobRequest[], max: number): Promise<JobSpecJson[]> {
+  const builder = new SpecBuilder(scope);
+  const specs = buildEach(builder, requests, max);
   await builder.pending;
   return specs;
 }

@@ -1,16 +1,12 @@
 import * as check from "../core/check.js";
-import { InvalidArgumentError } from "../core/errors.js";
+import { InvalidArgumentError, MusterError } from "../core/errors.js";
 import { traceSend } from "../core/tracing.js";
 import type { JobSpecJson } from "../gen/muster/v1/jobs_pb.js";
-import { buildAll, CALL_JOBS_MAX } from "./enqueue.js";
+import { buildEach, CALL_JOBS_MAX } from "./enqueue.js";
 import { JobHandle } from "./handle.js";
 import type { EnqueueOptions, JobDefinition, JobRequest } from "./job.js";
 import { type Scope, SpecBuilder } from "./scope.js";
-
-/** A PostgreSQL connection, such as a `Client` or `PoolClient` of node-postgres. */
-export interface OutboxConnection {
-  query(text: string, values: string[]): PromiseLike<unknown>;
-}
+import { type OutboxConnection, type QueryResult, withMark } from "./transaction.js";
 
 export interface OutboxOptions {
   /** The table's name, optionally with its schema. Default: `muster_outbox`. */
@@ -26,6 +22,17 @@ function toJsonb(options: JobSpecJson): string {
   const json = JSON.stringify(options);
   if (!json.includes("\\u0000") || !NUL.test(json)) return json;
   throw new InvalidArgumentError("options", "a key, tag, label or metadata in an outbox cannot contain U+0000");
+}
+
+/** Splits the jobs into runs that either all have a tenant or all lack one. */
+function splitByTenantColumn(specs: JobSpecJson[]): JobSpecJson[][] {
+  const runs: JobSpecJson[][] = [];
+  for (const spec of specs) {
+    const run = runs.at(-1);
+    if (run && !run[0]?.tenant === !spec.tenant) run.push(spec);
+    else runs.push([spec]);
+  }
+  return runs;
 }
 
 /** Inserts jobs into an outbox table, inside the connection's transaction. Create one with `Muster.outbox`. */
@@ -58,15 +65,15 @@ export class Outbox {
   ): Promise<JobHandle<Result>> {
     const builder = new SpecBuilder(this.#scope);
     const spec = builder.standalone({ job, input, options });
-    await builder.pending;
-    await traceSend([spec], () => this.#insert([spec]));
+    await this.#send([spec], builder.pending);
     return this.#handle(spec, job.output);
   }
 
-  /** Inserts up to 10,000 jobs in order, with one statement. */
+  /** Inserts up to 10,000 jobs in order, atomically. */
   async enqueueMany<Result>(jobs: readonly JobRequest<Result>[]): Promise<JobHandle<Result>[]> {
-    const specs = await buildAll(this.#scope, jobs, CALL_JOBS_MAX);
-    if (specs.length > 0) await traceSend(specs, () => this.#insert(specs));
+    const builder = new SpecBuilder(this.#scope);
+    const specs = buildEach(builder, jobs, CALL_JOBS_MAX);
+    if (specs.length > 0) await this.#send(specs, builder.pending);
     return specs.map((spec, index) => this.#handle(spec, jobs[index]?.job.output));
   }
 
@@ -74,18 +81,43 @@ export class Outbox {
     return new JobHandle(this.#scope.withTenant(spec.tenant), spec.id ?? "", output);
   }
 
-  async #insert(specs: JobSpecJson[]): Promise<unknown> {
+  /** Submits its first statement synchronously, so that it precedes any rollback that follows the caller's enqueue. */
+  async #send(specs: JobSpecJson[], pending: Promise<unknown> | undefined): Promise<void> {
     const { backend } = this.#scope;
-    if (backend.replaceOutbox) return backend.replaceOutbox(specs);
+    const insert = async (condition?: string): Promise<void> => {
+      if (pending) await pending;
+      await traceSend(specs, async () => {
+        if (backend.replaceOutbox) await backend.replaceOutbox(specs);
+        else if (condition) await this.#insertIf(specs, condition);
+        else await this.#connection.query(...this.#statement(specs));
+      });
+    };
+    // The promise can be rejected before `insert` awaits it.
+    pending?.catch(() => {});
+    return pending && !backend.replaceOutbox ? withMark(this.#connection, insert) : insert();
+  }
+
+  /** A conditional `INSERT` cannot contain `DEFAULT`, so jobs with and without a tenant need separate statements. */
+  async #insertIf(specs: JobSpecJson[], condition: string): Promise<void> {
+    const hasNoRows = async (text: string, values: string[]): Promise<boolean> =>
+      ((await this.#connection.query(text, values)) as QueryResult)?.rowCount === 0;
+    for (const statement of splitByTenantColumn(specs).map((run) => this.#statement(run, condition))) {
+      // The count is also zero if a trigger moves the rows to another table.
+      if ((await hasNoRows(...statement)) && (await hasNoRows(`SELECT 1 WHERE ${condition}`, [])))
+        throw new MusterError("The transaction was rolled back before the job was inserted");
+    }
+  }
+
+  #statement(specs: JobSpecJson[], condition?: string): [text: string, values: string[]] {
     const values: string[] = [];
     const parameter = (value: string): string => `$${values.push(value)}`;
+    const hasTenants = !condition || specs[0]?.tenant !== undefined;
     const rows = specs.map(({ id = "", kind = "", tenant, ...options }) => {
       const columns = `${parameter(id)}::uuid, ${parameter(kind)}, ${parameter(toJsonb(options))}::jsonb`;
-      return `(${columns}, ${tenant === undefined ? "DEFAULT" : parameter(tenant)})`;
+      return hasTenants ? `(${columns}, ${tenant === undefined ? "DEFAULT" : parameter(tenant)})` : `(${columns})`;
     });
-    return this.#connection.query(
-      `INSERT INTO ${this.#table} (id, kind, options, tenant) VALUES ${rows.join()}`,
-      values,
-    );
+    const all = `VALUES ${rows.join()}`;
+    const source = condition ? `SELECT * FROM (${all}) AS jobs WHERE ${condition}` : all;
+    return [`INSERT INTO ${this.#table} (id, kind, options${hasTenants ? ", tenant" : ""}) ${source}`, values];
   }
 }
