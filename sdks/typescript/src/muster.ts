@@ -24,6 +24,8 @@ export interface MusterOptions extends ConnectionOptions {
   /** Encrypts payloads, results and error texts. Default: the file named by `MUSTER_KEYRING`. `null` turns that off. */
   keyring?: Keyring | null;
   middleware?: readonly EnqueueMiddleware[];
+  /** Receive large integers in payloads and job results as rounded numbers. Default: they are `bigint` values. */
+  roundIntegers?: boolean;
 }
 
 function resolveKeyring(keyring: Keyring | null | undefined): Keyring | undefined {
@@ -45,7 +47,7 @@ export class Muster {
   /** @internal */
   constructor(options: MusterOptions, connect: (tenant: string | undefined) => Backend);
   constructor(options: MusterOptions = {}, connect?: (tenant: string | undefined) => Backend) {
-    check.options("options", options, [...CONNECTION_OPTIONS, "tenant", "keyring", "middleware"]);
+    check.options("options", options, [...CONNECTION_OPTIONS, "tenant", "keyring", "middleware", "roundIntegers"]);
     const keyring = resolveKeyring(options.keyring);
     // Ciphertext is bound to its tenant, so a client that encrypts cannot let the cluster choose one.
     const tenant = check.optional(
@@ -56,8 +58,9 @@ export class Muster {
     const middleware = check
       .list("middleware", options.middleware ?? [], 100)
       .map((item) => check.callable("middleware", item));
+    const codec = new Codec(keyring, check.boolean("roundIntegers", options.roundIntegers ?? false));
     const backend = connect?.(tenant) ?? new Cluster(resolveSettings(options), tenant);
-    this.#scope = new Scope(backend, new Codec(keyring), middleware, tenant);
+    this.#scope = new Scope(backend, codec, middleware, tenant);
     this.schedules = new Schedules(this.#scope);
     this.events = new Events(this.#scope);
   }

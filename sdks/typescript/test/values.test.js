@@ -57,6 +57,17 @@ describe("values", { concurrency: 4 }, () => {
   after(() => cluster.stop());
   const worker = () => muster.worker({ logger: QUIET, sessionTtl: "60s", concurrency: 100 });
 
+  test("with roundIntegers, inputs and results contain only numbers", async (t) => {
+    const rounding = new Muster({ address: cluster.address, timeout: "90s", roundIntegers: true });
+    const job = defineJob("rounded");
+    const handler = (input) => [JSON.stringify(input), 1234567890123456789n];
+    void run(t, rounding.worker({ logger: QUIET, sessionTtl: "60s" }).handle(job, handler));
+    const { id } = await muster.enqueue(job, { ids: [1234567890123456789n] });
+    const expected = ['{"ids":[1234567890123456800]}', 1234567890123456800];
+    assert.deepEqual(await rounding.job(id).result(WAIT), expected);
+    assert.equal((await muster.job(id).result(WAIT))[1], 1234567890123456789n);
+  });
+
   test(`generated values survive as inputs, steps and results (SEED=${SEED})`, async (t) => {
     const job = defineJob("echo");
     const received = new Map();

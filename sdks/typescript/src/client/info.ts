@@ -158,14 +158,16 @@ function openResult(
   owner: Owner,
   { result, resultJson }: Pick<JobJson, "result" | "resultJson">,
 ): unknown {
-  return resultJson === undefined ? decodeJsonOrBytes(codec.openResult(owner, fromBase64(result))) : resultJson;
+  return codec.deliver(
+    resultJson === undefined ? decodeJsonOrBytes(codec.openResult(owner, fromBase64(result))) : resultJson,
+  );
 }
 
 function openPayload(codec: Codec, owner: Owner, field: string, stored: PayloadJson = {}, event?: string): unknown {
   const { json, data, contentType = "", encoding } = stored;
-  if (json !== undefined) return json;
+  if (json !== undefined) return codec.deliver(json);
   const payload = { data: fromBase64(data), contentType, compressed: encoding === "ENCODING_ZSTD" };
-  return fromPayload(field, codec.openPayload(owner, payload, event));
+  return codec.deliver(fromPayload(field, codec.openPayload(owner, payload, event)));
 }
 
 export function resultOf(codec: Codec, job: JobJson): unknown {

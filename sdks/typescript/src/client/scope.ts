@@ -110,7 +110,7 @@ export class SpecBuilder {
 
     const payload = toPayload("input", request.input, options.compress);
     // The schema sees the value as the worker will, so a Date that became a string fails here and not in the worker.
-    const checked = schema && validate("input", schema, fromPayload("input", payload));
+    const checked = schema && validate("input", schema, this.scope.codec.deliver(fromPayload("input", payload)));
     if (checked instanceof Promise) this.#defer(checked);
     const owner = { tenant: spec.tenant ?? tenant ?? "default", kind };
     const distinction = call ?? spec.idempotencyKey ?? spec.id ?? "";

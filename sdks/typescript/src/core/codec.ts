@@ -1,5 +1,6 @@
 import type { PayloadJson } from "../gen/muster/v1/jobs_pb.js";
 import { DecryptionError, InvalidArgumentError } from "./errors.js";
+import { roundBigints } from "./integers.js";
 import { decodeJson, decodeJsonOrBytes, encodeJson } from "./json.js";
 import type { Keyring, Owner, Purpose } from "./keyring.js";
 import { asBuffer, fromBase64, toBase64, truncate, truncateMiddle, utf8 } from "./text.js";
@@ -64,7 +65,15 @@ export function fromPayload(field: string, payload: Payload): unknown {
 
 /** Encrypts and decrypts job data. Without a keyring it passes unencrypted data through. */
 export class Codec {
-  constructor(readonly keyring: Keyring | undefined) {}
+  constructor(
+    readonly keyring: Keyring | undefined,
+    readonly roundIntegers = false,
+  ) {}
+
+  /** A decoded value as the application receives it. */
+  deliver(value: unknown): unknown {
+    return this.roundIntegers ? roundBigints(value) : value;
+  }
 
   /** `call` identifies the request, so that the cluster recognises a retry by the digest. */
   sealPayload(owner: Owner, call: string, { data, contentType, compressed }: Payload): PayloadJson {

@@ -29,6 +29,19 @@ export function parseJson(text: string): unknown {
   );
 }
 
+/** Replaces each `bigint` in a result of `parseJson` with the nearest `number`, in place. */
+export function roundBigints(value: unknown): unknown {
+  const root = { value };
+  const pending: Record<string, unknown>[] = [root];
+  for (const parent of pending) {
+    for (const [key, item] of Object.entries(parent)) {
+      if (typeof item === "bigint") parent[key] = Number(item);
+      else if (item && typeof item === "object" && !ArrayBuffer.isView(item)) pending.push(item as typeof parent);
+    }
+  }
+  return root.value;
+}
+
 export function markBigint(value: bigint): string {
   return MARK + value;
 }

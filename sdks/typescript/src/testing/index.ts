@@ -41,9 +41,12 @@ export class TestMuster extends Muster {
   readonly #memory: MemoryBackend;
   readonly #runs = new WeakMap<StoredJob, Promise<JobRun>>();
 
-  constructor(options: Pick<MusterOptions, "tenant" | "middleware"> = {}) {
+  constructor(options: Pick<MusterOptions, "tenant" | "middleware" | "roundIntegers"> = {}) {
     const memory = new MemoryBackend();
-    super({ ...check.options("options", options, ["tenant", "middleware"]), keyring: null }, () => memory);
+    super(
+      { ...check.options("options", options, ["tenant", "middleware", "roundIntegers"]), keyring: null },
+      () => memory,
+    );
     this.#memory = memory;
   }
 

@@ -4,7 +4,7 @@ import { fromJson } from "@bufbuild/protobuf";
 import type { JobState, Progress } from "../client/info.js";
 import { Scope } from "../client/scope.js";
 import * as check from "../core/check.js";
-import { toPayload } from "../core/codec.js";
+import { Codec, toPayload } from "../core/codec.js";
 import { newId } from "../core/id.js";
 import { decodeJson, encodeJson } from "../core/json.js";
 import { fromBase64, NO_BYTES, toBase64 } from "../core/text.js";
@@ -127,7 +127,8 @@ export async function runAttempt<State>(
     },
     open: (steps) => timeline.open(steps),
   });
-  const runner = worker.runner(new Scope(memory, PLAIN, worker.scope.middleware, job.tenant));
+  const codec = new Codec(undefined, worker.scope.codec.roundIntegers);
+  const runner = worker.runner(new Scope(memory, codec, worker.scope.middleware, job.tenant));
   const timeout = check.milliseconds("timeout", recorded.options.timeout ?? "10m");
   const create = () =>
     runner.create(fromStart(toStart(toLease(job, options, run, timeline.records), now() + timeout, 0)), host);

@@ -136,7 +136,7 @@ export class Attempt<State> implements JobContext<State> {
           id: jobId,
           kind,
           state: WireState[state]?.toLowerCase() as JobState,
-          result: decodeJsonOrBytes(codec.openResult(owner, result)),
+          result: codec.deliver(decodeJsonOrBytes(codec.openResult(owner, result))),
           error: failure(codec, owner, error),
           omitted: leftOut,
         };
@@ -148,11 +148,9 @@ export class Attempt<State> implements JobContext<State> {
   get event(): ReceivedEvent | undefined {
     if (!this.#job.event) return undefined;
     const { id, name, payload } = this.#job.event;
-    return {
-      id,
-      name,
-      payload: fromPayload("event", this.#scope.codec.openPayload(eventOwner(this.tenant, name), payloadOf(payload))),
-    };
+    const { codec } = this.#scope;
+    const plain = codec.openPayload(eventOwner(this.tenant, name), payloadOf(payload));
+    return { id, name, payload: codec.deliver(fromPayload("event", plain)) };
   }
 
   readonly throwIfStopped = (): void => {
@@ -323,7 +321,10 @@ export class Attempt<State> implements JobContext<State> {
       if (suspension) return { type: "suspended", ...suspension };
       const plain = encodeValue("result", output);
       const schema = registration.job?.output;
-      if (schema) await this.#require("Encode", async () => validate("result", schema, decodeJson("result", plain)));
+      if (schema)
+        await this.#require("Encode", async () =>
+          validate("result", schema, this.#scope.codec.deliver(decodeJson("result", plain))),
+        );
       const added = this.#children;
       const children = added && (await this.#require("ChildRefused", () => added.finish()));
       const result = plain.length > 0 ? sealValue(this.#scope.codec, this, "result", plain, RESULT_LIMIT) : undefined;
@@ -367,7 +368,7 @@ export class Attempt<State> implements JobContext<State> {
     };
     try {
       const payload = this.#scope.codec.openPayload(this, this.#job.payload, this.metadata["muster-event"]);
-      const input = validate("input", job?.input, fromPayload("input", payload));
+      const input = validate("input", job?.input, this.#scope.codec.deliver(fromPayload("input", payload)));
       return input instanceof Promise ? input.catch(reject) : input;
     } catch (error) {
       return reject(error);
