@@ -3,8 +3,9 @@
 
 import { randomUUID } from "node:crypto";
 
-const MARK = `bigint:${randomUUID()}:`;
-const MARKED = new RegExp(`"${MARK}(-?\\d+)"`, "g");
+let randomMark: string | undefined;
+/** Generated on first use, because workerd provides no random numbers while modules load. */
+const mark = (): string => (randomMark ??= `bigint:${randomUUID()}:`);
 /** Every integer of up to 15 digits fits in a `number`. */
 const LONG_NUMBER = /(?:^|[\s,:[])-?\d{16}/;
 const ESCAPE_QUOTE_OR_NUMBER = /\\.|"|-?\d[\d.e+-]*/gi;
@@ -21,11 +22,11 @@ export function parseJson(text: string): unknown {
   let inString = false;
   const marked = text.replace(ESCAPE_QUOTE_OR_NUMBER, (token) => {
     if (token === '"') inString = !inString;
-    return !inString && needsBigint(token) ? `"${MARK}${token}"` : token;
+    return !inString && needsBigint(token) ? `"${mark()}${token}"` : token;
   });
   if (marked.length === text.length) return value;
   return JSON.parse(marked, (_, item: unknown) =>
-    typeof item === "string" && item.startsWith(MARK) ? BigInt(item.slice(MARK.length)) : item,
+    typeof item === "string" && item.startsWith(mark()) ? BigInt(item.slice(mark().length)) : item,
   );
 }
 
@@ -43,10 +44,10 @@ export function roundBigints(value: unknown): unknown {
 }
 
 export function markBigint(value: bigint): string {
-  return MARK + value;
+  return mark() + value;
 }
 
 /** Replaces the strings from `markBigint` in a JSON text with integers. */
 export function unmarkBigints(text: string): string {
-  return text.replace(MARKED, "$1");
+  return text.replace(new RegExp(`"${mark()}(-?\\d+)"`, "g"), "$1");
 }

@@ -5,6 +5,7 @@ import { setMaxListeners } from "node:events";
 import type { DescMethod } from "@bufbuild/protobuf";
 import type { ErrorDetails } from "../core/errors.js";
 import { parseJson } from "../core/integers.js";
+import { IS_WORKERD } from "../core/runtime.js";
 import { pause, SECOND, Timeout } from "../core/time.js";
 import { ClusterService, type GetStatusResponseJson } from "../gen/muster/v1/admin_pb.js";
 import type { CallOptions } from "./backend.js";
@@ -84,13 +85,14 @@ async function createSender(settings: Settings): Promise<Sender> {
 
 export class Http {
   readonly nodes: Nodes;
-  readonly #closing = new AbortController();
-  readonly closed: AbortSignal = this.#closing.signal;
+  readonly #closing = IS_WORKERD ? undefined : new AbortController();
+  readonly closed: AbortSignal | undefined = this.#closing?.signal;
+  isClosed = false;
   #sender: Promise<Sender> | undefined;
 
   constructor(readonly settings: Settings) {
     this.nodes = new Nodes(settings, (address) => this.#status(address));
-    setMaxListeners(0, this.closed);
+    if (this.closed) setMaxListeners(0, this.closed);
   }
 
   /** Sends a request to one node after another until it succeeds, is rejected or times out. */
@@ -184,8 +186,9 @@ export class Http {
   }
 
   async close(): Promise<void> {
-    if (this.closed.aborted) return;
-    this.#closing.abort();
+    if (this.isClosed) return;
+    this.isClosed = true;
+    this.#closing?.abort();
     await (await this.#sender)?.close();
   }
 
@@ -193,7 +196,7 @@ export class Http {
     const delay = retries.delayAfter(failure);
     if (delay !== undefined) await pause(delay, this.closed, signal);
     signal?.throwIfAborted();
-    if (this.closed.aborted) throw retries.error(CLOSED);
+    if (this.isClosed) throw retries.error(CLOSED);
     if (delay === undefined) throw retries.error();
   }
 
@@ -212,7 +215,7 @@ export class Http {
     extra: Record<string, string>,
     { signal }: Timeout,
   ): Promise<Response> {
-    if (this.closed.aborted) throw new Failure("rejected", CLOSED);
+    if (this.isClosed) throw new Failure("rejected", CLOSED);
     const sender = await (this.#sender ??= createSender(this.settings));
     const response = await sender.fetch(`${address}/${method.parent.typeName}/${method.name}`, {
       method: "POST",

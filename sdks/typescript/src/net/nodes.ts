@@ -1,3 +1,4 @@
+import { IS_WORKERD } from "../core/runtime.js";
 import { now, SECOND } from "../core/time.js";
 import type { Failure } from "./failure.js";
 import { isExposed, parseAddress, type Settings } from "./settings.js";
@@ -74,7 +75,7 @@ export class Nodes {
   /** Asks a responsive node for the members if that is due. Never rejects. */
   refresh(from: string): Promise<void> | undefined {
     const due = now() - this.#refreshedAt >= (this.#stale ? SECOND : REFRESH_INTERVAL);
-    if (due && !this.#refreshing && !this.settings.onlyGivenAddresses) {
+    if (due && !this.#refreshing && !this.settings.onlyGivenAddresses && !IS_WORKERD) {
       this.#refreshedAt = now();
       this.#stale = false;
       this.#refreshing = this.#discover(from)

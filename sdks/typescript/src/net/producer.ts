@@ -3,6 +3,7 @@
 import { setImmediate } from "node:timers";
 import { InvalidArgumentError, NotDoneError } from "../core/errors.js";
 import { overheadOf, REQUEST_OVERHEAD_MAX } from "../core/limits.js";
+import { IS_WORKERD } from "../core/runtime.js";
 import { pause } from "../core/time.js";
 import {
   type EnqueuedJson,
@@ -76,6 +77,10 @@ export class Producer {
       throw new NotDoneError({ code: "resource_exhausted", reason: "CLIENT_OVERLOADED", message }, spec.id);
     }
     const [item, result] = this.#item(spec);
+    if (IS_WORKERD) {
+      void this.#track(this.#deliverInOrder([item], false));
+      return result;
+    }
     this.#queue.push(item);
     this.#scheduleFlush();
     this.#pendingJobs++;
@@ -174,9 +179,9 @@ export class Producer {
   async #attempt(candidates: Item[], atomic: boolean): Promise<[Item[], number]> {
     // The items of a request were created in order, so the first one has the earliest deadline.
     let expired = candidates.findIndex((item) => item.retries.timeLeft > 0);
-    if (expired < 0 || (atomic && expired > 0) || this.http.closed.aborted) expired = candidates.length;
+    if (expired < 0 || (atomic && expired > 0) || this.http.isClosed) expired = candidates.length;
     for (const { retries, reject } of candidates.slice(0, expired))
-      reject(retries.error(this.http.closed.aborted ? CLOSED : undefined));
+      reject(retries.error(this.http.isClosed ? CLOSED : undefined));
     const items = candidates.slice(expired);
     if (!items[0]) return [[], 0];
 
