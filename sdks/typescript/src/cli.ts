@@ -144,6 +144,8 @@ async function work({ path, options, limits, reload, inProcess }: Command): Prom
     const worker = await load(path);
     onUnhandledHangup(() => void worker.stop());
     await worker.run(options);
+  } else if (process.versions.bun) {
+    exit(2, "Handler processes need Node.js; to run the handlers in Bun, add --in-process");
   } else {
     // Handler processes start faster without the supervisor's modules.
     const { supervise } = await import("./worker/supervisor/command.js");
