@@ -7,6 +7,7 @@ import { Worker as Thread } from "node:worker_threads";
 import { InvalidArgumentError, messageOf, MusterError } from "./core/errors.js";
 import { CHILD_VARIABLE } from "./worker/supervisor/child.js";
 import { type RunOptions, SUPERVISED } from "./worker/options.js";
+import { onPm2Exit } from "./worker/pm2.js";
 import type { ProcessLimits } from "./worker/supervisor/supervisor.js";
 import type { Worker } from "./worker/worker.js";
 
@@ -143,6 +144,7 @@ async function work({ path, options, limits, reload, inProcess }: Command): Prom
   } else if (inProcess) {
     const worker = await load(path);
     onUnhandledHangup(() => void worker.stop());
+    onPm2Exit(() => void worker.stop());
     await worker.run(options);
   } else if (process.versions.bun) {
     exit(2, "Handler processes need Node.js; to run the handlers in Bun, add --in-process");

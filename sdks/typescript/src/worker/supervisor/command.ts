@@ -1,6 +1,7 @@
 // The main process of `muster-jobs work`: signals, reloading and the exit status.
 
 import { STDERR_LOGGER } from "../options.js";
+import { onPm2Exit } from "../pm2.js";
 import { watchSources } from "./reload.js";
 import { type ProcessLimits, Supervisor } from "./supervisor.js";
 
@@ -27,6 +28,7 @@ export async function supervise(limits: ProcessLimits, watched: string[] | undef
   // SIGHUP never skips the drain, because a closed terminal can send it twice, and systemd can send it with SIGTERM.
   process.on("SIGHUP", () => (supervisor?.handlesHangup ? supervisor.forward("SIGHUP") : stop()));
   process.on("SIGUSR2", () => (supervisor ? supervisor.forward("SIGUSR2") : stop()));
+  onPm2Exit(stop);
   // npx passes SIGTERM to a shell, which exits without passing it on.
   if (process.env.npm_command === "exec") {
     const parent = process.ppid;
