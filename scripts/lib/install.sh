@@ -5,7 +5,16 @@ export PIP_DISABLE_PIP_VERSION_CHECK=1
 
 # with_deadline COMMAND...: stops a download that takes more than 20 minutes.
 with_deadline() {
-  if has timeout; then timeout --foreground 1200 "$@"; else perl -e 'alarm 1200; exec @ARGV or die "$ARGV[0]: $!\n"' "$@"; fi
+  local status=0
+  # micromamba exits successfully after Ctrl-C, so the script would continue and record the installation as complete.
+  trap 'exit 130' INT
+  if has timeout; then
+    timeout --foreground 1200 "$@" || status=$?
+  else
+    perl -e 'alarm 1200; exec @ARGV or die "$ARGV[0]: $!\n"' "$@" || status=$?
+  fi
+  trap - INT
+  return $status
 }
 
 # Prints this system's column of tools.txt, followed by its command for installing packages.

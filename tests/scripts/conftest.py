@@ -1,6 +1,7 @@
 """Runs a copy of the scripts in a small repository, on a PATH that has only the basic utilities."""
 
 import shutil
+import signal
 import subprocess
 from pathlib import Path
 
@@ -18,6 +19,7 @@ class Checkout:
         self.bin.mkdir()
         for name in UTILITIES.split():
             (self.bin / name).symlink_to(shutil.which(name))
+        self.program("timeout", 'shift 2; exec "$@"')
         self.program("id", "echo 1000")
         self.program("uname", "echo Linux")
         self.env = {"PATH": str(self.bin), "HOME": str(directory)}
@@ -40,6 +42,8 @@ class Checkout:
             text=True,
             timeout=120,
             start_new_session=True,
+            # A shell's background job ignores Ctrl-C, and its children would inherit that.
+            preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
         )
         assert done.returncode == status, done.stdout
         return done.stdout
