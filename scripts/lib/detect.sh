@@ -30,12 +30,14 @@ has_compiler() {
   command -v ar && echo '#include <span>' | ${CXX:-c++} -std=c++20 -E -x c++ -
 }
 
+is_loadable() { [ -f "$1" ] && [[ $(ldd "$1") != *"=> not found"* ]]; }
+
 # contains_libclang DIRECTORY...
 contains_libclang() {
   local dir file
   for dir; do
     for file in "$dir"/libclang{.dylib,.*.dylib,.so*,-[0-9]*.so*}; do
-      [ ! -f "$file" ] || return 0
+      ! is_loadable "$file" || return 0
     done
   done
   return 1
@@ -45,7 +47,7 @@ contains_libclang() {
 has_libclang() {
   local prefix IFS=:
   if [ -n "${LIBCLANG_PATH:-}" ]; then
-    [ -f "$LIBCLANG_PATH" ] || contains_libclang "$LIBCLANG_PATH"
+    is_loadable "$LIBCLANG_PATH" || contains_libclang "$LIBCLANG_PATH"
     return
   fi
   if prefix=$("${LLVM_CONFIG_PATH:-llvm-config}" --prefix) && contains_libclang "$prefix"/{bin,lib,lib64}; then return 0; fi

@@ -39,3 +39,24 @@ def test_postgres_directory_must_have_the_client_programs(checkout):
     for name in ["psql", "pg_basebackup"]:
         checkout.program(name)
     assert checkout.run("bash", "-c", detect) == f"{checkout.bin}\n"
+
+
+def test_interrupted_installation_is_repeated(checkout):
+    install = ". scripts/lib.sh; install_conda tool package || echo continued"
+    # micromamba exits successfully after Ctrl-C.
+    checkout.program("micromamba", 'mkdir -p "$5"; trap "" INT; kill -INT 0')
+    assert "continued" not in checkout.run("bash", "-c", install, status=130)
+    checkout.program("micromamba", 'mkdir -p "$5"')
+    assert "installing package" in checkout.run("bash", "-c", install)
+    assert checkout.run("bash", "-c", install) == ""
+
+
+def test_libclang_needs_its_own_libraries(checkout):
+    checkout.write("llvm/libclang.so.13", "")
+    checkout.program("ldd", "echo 'libLLVM.so.23.1 => not found'")
+    assert "no libclang that can be loaded" in checkout.run("scripts/setup", status=1, LIBCLANG_PATH="llvm")
+
+
+@pytest.mark.parametrize(("variable", "value"), [("MUSTER_CACHE", "/dev/null/cache"), ("CXX", "no-compiler")])
+def test_invalid_variable_is_named(checkout, variable, value):
+    assert f"error: {variable} is {value}" in checkout.run("scripts/setup", status=1, **{variable: value})
