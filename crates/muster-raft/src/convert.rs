@@ -11,7 +11,7 @@ use openraft::entry::RaftEntry;
 use prost::Message;
 
 use crate::options::MemberConfig;
-use crate::types::{Address, CommandBytes, Entry, LeaderId, LogId, Membership, StoredMembership, Vote};
+use crate::types::{Address, CommandBytes, Entry, LeaderId, LogId, Membership, Payload, StoredMembership, Vote};
 
 /// A peer message or stored value that cannot be decoded.
 #[derive(Debug, thiserror::Error)]
@@ -183,7 +183,7 @@ pub(crate) fn stored_membership_from_bytes(bytes: Bytes) -> Result<StoredMembers
     stored_membership_in(stored)
 }
 
-fn kind_and_data(payload: EntryPayload<CommandBytes, u64, Address>) -> (EntryKind, Bytes) {
+fn kind_and_data(payload: Payload) -> (EntryKind, Bytes) {
     match payload {
         EntryPayload::Blank => (EntryKind::Blank, Bytes::new()),
         EntryPayload::Normal(data) => (EntryKind::Commands, data.0),
@@ -194,7 +194,7 @@ fn kind_and_data(payload: EntryPayload<CommandBytes, u64, Address>) -> (EntryKin
     }
 }
 
-fn payload(kind: EntryKind, data: Bytes) -> Result<EntryPayload<CommandBytes, u64, Address>, Malformed> {
+fn payload(kind: EntryKind, data: Bytes) -> Result<Payload, Malformed> {
     Ok(match kind {
         EntryKind::Blank => EntryPayload::Blank,
         EntryKind::Commands => EntryPayload::Normal(CommandBytes(data)),

@@ -18,7 +18,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{self, UnboundedReceiver};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
@@ -51,7 +51,7 @@ use crate::status::local_clients::LocalClients;
 use crate::status::role::Role;
 use crate::storage::{AppliedState, BusyTime, CheckpointWriter, LogAdapter, Machine, MachineParts, Watches};
 use crate::time::clock::ReplicatedClock;
-use crate::time::tick_driver::drive_ticks;
+use crate::time::heartbeats::send_heartbeats;
 use crate::types::{Address, LeaderId, OpenRaft};
 
 /// The inputs for starting a node's Raft thread.
@@ -287,13 +287,7 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
         stage: Arc::new(watch::Sender::new(None)),
     };
     membership::spawn(&parts, &stop);
-    let handover = Arc::new(Notify::new());
-    tokio::spawn(drive_ticks(
-        raft.clone(),
-        options.clone(),
-        handover.clone(),
-        stop.clone(),
-    ));
+    tokio::spawn(send_heartbeats(raft.clone(), options.heartbeat, stop.clone()));
     let clients = LocalClients::new(sink.clone());
     let running = Running {
         cluster,
@@ -309,7 +303,6 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
         witnesses: witnesses.clone(),
         facts: facts.clone(),
         clock: clock.clone(),
-        handover,
     };
     let _only_once = server.running.set(running);
 
@@ -466,24 +459,23 @@ fn config(options: &RaftOptions, cluster: u128, votes: bool) -> Result<Config, E
     let (least, lease) = options.election_timeouts();
     let config = Config {
         cluster_name: format!("{cluster:032x}"),
-        // openraft uses this value as the timeout of a heartbeat response. `tick_driver.rs` decides when heartbeats are
+        // openraft uses this value as the timeout of a heartbeat response. `heartbeats.rs` decides when heartbeats are
         // sent.
         heartbeat_interval: options.heartbeat_timeout().as_millis() as u64,
+        enable_tick: false,
         election_timeout_min: least.as_millis() as u64,
         election_timeout_max: lease.as_millis() as u64,
         max_payload_entries: 1_024,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         enable_pre_vote: Some(true),
-        // A former leader must win a new election after a restart. If it resumed its old term, it would serve reads
-        // before it knows the commit index. After a power failure, its log may also lack entries of that term that its
-        // followers had synced and committed.
+        // A former leader would otherwise stand for election as soon as it starts, even if it is not eligible.
         enable_leader_restore: Some(false),
         enable_elect: votes,
         // A node that is repairing corrupt data from its peers starts with an empty log. That is safe as long as a node
         // that has lost acknowledged entries does not vote, and such a node abstains.
         allow_log_reversion: Some(true),
-        backoff: "100ms".to_owned(),
+        backoff: Some("100ms".to_owned()),
         ..Config::default()
     };
     config.validate().map_err(|err| Error::Options(err.to_string()))

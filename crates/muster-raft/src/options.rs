@@ -244,14 +244,6 @@ impl RaftOptions {
         (2 * self.heartbeat).saturating_sub(Duration::from_millis(1))
     }
 
-    /// Returns how long a follower can suspend openraft's periodic timer after contact with the leader. This is
-    /// slightly less than the earliest time at which it could stand for election, so that the timer has resumed by
-    /// then.
-    pub(crate) fn quiet(&self) -> Duration {
-        let (least, lease) = self.election_timeouts();
-        (lease + least).saturating_sub(self.heartbeat / 2)
-    }
-
     /// Returns the configured member with this id.
     pub(crate) fn member(&self, id: NodeId) -> Option<&MemberConfig> {
         self.members.iter().find(|member| member.id == id)
@@ -285,8 +277,6 @@ mod tests {
             let (least, lease) = options.election_timeouts();
             assert_eq!((least.as_millis(), lease.as_millis()), expected, "{min}-{max}");
             assert!(least < lease && options.heartbeat_timeout() < least);
-            let ticks = (least + lease).saturating_sub(options.quiet());
-            assert!(ticks > options.heartbeat / 4 && ticks < options.heartbeat, "{ticks:?}");
         }
     }
 }

@@ -72,6 +72,8 @@ impl RaftTypeConfig for TypeConfig {
     type R = Replies;
     type NodeId = u64;
     type Node = Address;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, Address>;
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
@@ -92,9 +94,9 @@ impl RaftTypeConfig for TypeConfig {
 pub(crate) type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
 pub(crate) type LogId = openraft::LogId<LeaderId>;
-pub(crate) type Payload = openraft::EntryPayload<CommandBytes, u64, Address>;
+pub(crate) type Payload = openraft::EntryPayload<CommandBytes, Membership>;
 pub(crate) type Entry = openraft::Entry<LeaderId, Payload>;
 pub(crate) type Membership = openraft::Membership<u64, Address>;
-pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, Address>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, Address>;
+pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
 pub(crate) type OpenRaft = openraft::Raft<TypeConfig, Machine>;

@@ -97,7 +97,11 @@ pub(super) async fn run(parts: Parts, stop: CancellationToken) {
             leaderless: silent && !leads,
         };
         let eligible = candidacy.is_eligible();
-        parts.raft.runtime_config().elect(eligible);
+        let config = parts.raft.runtime_config();
+        // Each update wakes Raft, even if it changes nothing.
+        if config.is_elect_enabled() != eligible {
+            config.elect(eligible);
+        }
         if was_eligible.replace(eligible) == Some(!eligible) {
             tracing::info!(
                 node = me,

@@ -18,7 +18,7 @@ use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption, RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, TransferLeaderError, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, SnapshotResponse, StreamAppendError, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
@@ -32,10 +32,10 @@ use crate::peer::channels::{BadAddress, Channels, Client, Lane};
 use crate::peer::pacing::{Followers, Pacer};
 use crate::peer::transfer::parts;
 use crate::storage::{SnapshotData, StateSnapshot};
-use crate::types::{Address, LogId, TypeConfig, Vote};
+use crate::types::{Address, TypeConfig, Vote};
 
 type RpcError = RPCError<TypeConfig>;
-type AppendResult = Result<Option<LogId>, StreamAppendError<TypeConfig>>;
+type AppendResult = openraft::raft::AppendResult<TypeConfig>;
 
 /// The minimum timeout of a heartbeat, vote or leadership transfer request, even if openraft's soft limit is shorter. A
 /// busy two-core machine needs this long.
@@ -151,7 +151,7 @@ impl Peer {
                 header: Some(self.channels.header(self.target)),
                 vote: Some(convert::vote_out(request.vote)),
                 last_log: request.last_log_id.map(convert::log_id_out),
-                leadership_transfer: request.leadership_transfer,
+                leadership_transfer: request.leadership_transfer_from.is_some(),
             },
             option,
         )
@@ -218,17 +218,17 @@ fn answered(reply: Result<wire::AppendReply, Status>) -> Result<AppendResult, Rp
 /// Returns true if an append response shows that the follower regards the sender as its leader. A log conflict also
 /// shows this.
 fn accepts_leader(result: &AppendResult) -> bool {
-    !matches!(result, Err(StreamAppendError::HigherVote(_)))
+    !matches!(result, Err(AppendError::HigherVote(_)))
 }
 
 fn append_result(reply: wire::AppendReply) -> Result<AppendResult, RpcError> {
     use wire::append_reply::Result as Wire;
     match reply.result {
         Some(Wire::Matched(matched)) => Ok(Ok(matched.log_id.map(convert::log_id_in))),
-        Some(Wire::Conflict(id)) => Ok(Err(StreamAppendError::Conflict(convert::log_id_in(id)))),
+        Some(Wire::Conflict(id)) => Ok(Err(StreamAppendError::Conflict(convert::log_id_in(id)).into())),
         Some(Wire::HigherVote(vote)) => {
             let vote = convert::vote_in(Some(vote)).map_err(|err| unreachable(&err))?;
-            Ok(Err(StreamAppendError::HigherVote(vote)))
+            Ok(Err(AppendError::HigherVote(vote)))
         }
         None => Err(unreachable(&Status::internal("the append response has no result"))),
     }

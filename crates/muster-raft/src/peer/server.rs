@@ -12,10 +12,12 @@ use muster_proto::peer::peer_server::Peer;
 use muster_store::{Identity, SpaceLevel, Store};
 use muster_tls::Tls;
 use openraft::errors::Fatal;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{
+    AppendEntriesRequest, AppendResult, StreamAppendError, TransferLeaderRequest, VoteRequest, VoteResponse,
+};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Duration, Instant};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -38,7 +40,7 @@ use crate::status::role::Role;
 use crate::storage::SnapshotData;
 use crate::storage::lock_yielding;
 use crate::time::clock::ReplicatedClock;
-use crate::types::{LogId, OpenRaft, SnapshotMeta, TypeConfig};
+use crate::types::{OpenRaft, SnapshotMeta, TypeConfig};
 
 /// The deadline of a read index request from another node. The caller's own deadline is shorter.
 const READ_DEADLINE: Duration = Duration::from_secs(5);
@@ -59,9 +61,6 @@ pub(crate) struct Running {
     pub(crate) witnesses: SeenPositions,
     pub(crate) facts: Facts,
     pub(crate) clock: Arc<ReplicatedClock>,
-    /// Notified of each leadership transfer request. This re-enables openraft's timers, so that this node can stand for
-    /// election if the transfer fails; see `tick_driver.rs`.
-    pub(crate) handover: Arc<Notify>,
 }
 
 /// The gRPC service for other nodes. Cheap to clone. It serves `Hello` and `Bootstrap` from startup, and all other
@@ -189,11 +188,15 @@ fn stopped(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("raft rejected the request or has stopped: {error}"))
 }
 
-fn vote_request(request: wire::VoteRequest) -> Result<VoteRequest<TypeConfig>, Status> {
+fn vote_request(request: wire::VoteRequest, raft: &OpenRaft) -> Result<VoteRequest<TypeConfig>, Status> {
     Ok(VoteRequest {
         vote: convert::vote_in(request.vote).map_err(invalid)?,
         last_log_id: request.last_log.map(convert::log_id_in),
-        leadership_transfer: request.leadership_transfer,
+        // The message does not name the leader that started the transfer. That would matter only for lease reads, which
+        // Muster does not use.
+        leadership_transfer_from: request
+            .leadership_transfer
+            .then(|| openraft::async_runtime::WatchReceiver::borrow_watched(&raft.server_metrics()).vote),
     })
 }
 
@@ -205,11 +208,11 @@ fn vote_reply(response: VoteResponse<TypeConfig>) -> Response<wire::VoteReply> {
     })
 }
 
-type Appended = Result<Result<Option<LogId>, StreamAppendError<TypeConfig>>, Fatal<TypeConfig>>;
+type Appended = Result<AppendResult<TypeConfig>, Fatal<TypeConfig>>;
 
 fn append_reply(appended: Appended, may_delay: bool) -> Result<wire::AppendReply, Status> {
     use wire::append_reply::{Matched, Result as Wire};
-    let result = match appended.map_err(stopped)? {
+    let result = match appended.map_err(stopped)?.map_err(StreamAppendError::from) {
         Ok(log_id) => Wire::Matched(Matched {
             log_id: log_id.map(convert::log_id_out),
         }),
@@ -351,7 +354,7 @@ impl Peer for PeerServer {
         let running = self.admit_voting(request.header)?;
         metrics::counter!("muster_raft_vote_requests_total").increment(1);
         failpoint!("peer.vote.received", stopped);
-        let voted = running.raft.vote(vote_request(request)?).await;
+        let voted = running.raft.vote(vote_request(request, &running.raft)?).await;
         failpoint!("peer.vote.before_answer", stopped);
         voted.map(vote_reply).map_err(stopped)
     }
@@ -362,7 +365,7 @@ impl Peer for PeerServer {
         failpoint!("peer.pre_vote.received", stopped);
         running
             .raft
-            .pre_vote(vote_request(request)?)
+            .pre_vote(vote_request(request, &running.raft)?)
             .await
             .map(vote_reply)
             .map_err(stopped)
@@ -378,7 +381,6 @@ impl Peer for PeerServer {
         let message = TransferLeaderRequest::new(from, request.to_node, request.last_log.map(convert::log_id_in));
         failpoint!("peer.transfer_leader.received", stopped);
         let outcome = running.raft.handle_transfer_leader(message).await.map_err(stopped)?;
-        running.handover.notify_one();
         failpoint!("peer.transfer_leader.before_answer", stopped);
         Ok(Response::new(wire::TransferLeaderReply {
             refused: outcome.err().map(|error| error.to_string()).unwrap_or_default(),

@@ -11,7 +11,7 @@ use openraft::{RaftSnapshotBuilder, Snapshot};
 use crate::blocking::blocking;
 use crate::convert::{self, Malformed};
 use crate::storage::checkpoint::CheckpointWriter;
-use crate::types::{Address, LeaderId, SnapshotMeta, TypeConfig};
+use crate::types::{LeaderId, Membership, SnapshotMeta, TypeConfig};
 
 /// A snapshot of a node's whole state.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(crate) enum SnapshotData {
     Received(PathBuf),
 }
 
-pub(crate) type StateSnapshot = Snapshot<LeaderId, u64, Address, SnapshotData>;
+pub(crate) type StateSnapshot = Snapshot<LeaderId, Membership, SnapshotData>;
 
 /// Builds a Raft snapshot outside the Raft thread. It flushes the state to disk and hard-links the files, without
 /// copying any data.

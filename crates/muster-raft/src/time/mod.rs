@@ -3,5 +3,5 @@
 pub(crate) mod clock;
 pub(crate) mod clock_watch;
 pub(crate) mod clocks;
+pub(crate) mod heartbeats;
 pub(crate) mod housekeeping;
-pub(crate) mod tick_driver;
