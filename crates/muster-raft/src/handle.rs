@@ -10,7 +10,6 @@ use futures::future::BoxFuture;
 use metrics::Histogram;
 use muster_core::{Command, Core, JobId, LogIndex, NodeId, Reply, SessionId, Timestamp};
 use muster_store::{SpaceLevel, Store};
-use openraft::async_runtime::WatchReceiver;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -29,8 +28,9 @@ use crate::resources::memory::MemoryUse;
 use crate::sink::ApplySink;
 use crate::status::leadership::CurrentLeader;
 use crate::status::level::{MemberLevel, member_levels};
+use crate::status::metrics::{CurrentMetrics, without_majority};
 use crate::status::role::{RaftStatus, Role};
-use crate::status::silence::{answered, without_majority};
+use crate::status::silence::answered;
 use crate::storage::{PinnedState, StateUser, lock_in_place};
 use crate::time::clock::ClockStatus;
 use crate::types::LogId;
@@ -361,9 +361,7 @@ impl Raft {
 
     /// Returns the effective membership on this node.
     pub fn membership(&self) -> Membership {
-        let metrics = self.0.parts.raft.server_metrics();
-        let membership = metrics.borrow_watched().membership_config.clone();
-        Membership::from(&*membership)
+        Membership::from(&*self.0.parts.raft.current_server_metrics().membership_config)
     }
 
     /// Returns whether this node started without a state and has not caught up with a leader yet. Its state then has
@@ -467,8 +465,7 @@ impl Raft {
     /// Returns the status of the replicated log.
     pub fn status(&self) -> RaftStatus {
         let answered = answered(&self.0.parts.raft, self.0.options.node, self.0.options.election_max);
-        let metrics = self.0.parts.raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.0.parts.raft.current_metrics();
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
         // Omit the nodes that have not responded to this leader yet, because their position is unknown.
         let matched = metrics.replication.iter().flatten();

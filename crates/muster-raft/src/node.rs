@@ -14,7 +14,6 @@ use muster_net::{CANCELLED_MAX, NEVER};
 use muster_proto::peer as wire;
 use muster_proto::peer::peer_server::PeerServer as PeerService;
 use muster_store::Store;
-use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{self, UnboundedReceiver};
@@ -48,6 +47,7 @@ use crate::status::gauges::GaugePublisher;
 use crate::status::leadership::{CurrentLeader, watch_leadership};
 use crate::status::level::NewCluster;
 use crate::status::local_clients::LocalClients;
+use crate::status::metrics::CurrentMetrics;
 use crate::status::role::Role;
 use crate::storage::{AppliedState, BusyTime, CheckpointWriter, LogAdapter, Machine, MachineParts, Watches};
 use crate::time::clock::ReplicatedClock;
@@ -368,7 +368,7 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
     tokio::spawn(async move {
         lead_task.await;
         if !stopped.is_cancelled() {
-            let reason = watched.metrics().borrow_watched().running_state.clone();
+            let reason = watched.current_metrics().running_state;
             let reason = reason
                 .err()
                 .map_or_else(|| "its task exited".to_owned(), |fatal| fatal.to_string());

@@ -6,7 +6,6 @@ use muster_core::LogIndex;
 use muster_failpoint::failpoint;
 use muster_proto::peer as wire;
 use openraft::ReadPolicy;
-use openraft::async_runtime::WatchReceiver;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -17,6 +16,7 @@ use crate::error::ReadError;
 use crate::peer::{Channels, Lane};
 use crate::status::freshness::Confirmations;
 use crate::status::leadership::CurrentLeader;
+use crate::status::metrics::CurrentMetrics;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
@@ -165,7 +165,7 @@ async fn confirm_as_leader(raft: &OpenRaft, channels: &Channels, term: u64) -> O
     let (read, _applied) = read
         .inspect_err(|error| tracing::debug!(%error, "a linearizable read was not confirmed"))
         .ok()?;
-    let server = raft.server_metrics().borrow_watched().clone();
+    let server = raft.current_server_metrics();
     let voters = server.membership_config.membership().get_joint_config();
     acknowledgements.wait_for_quorum(round, server.id, voters).await;
     Some(read.index())

@@ -13,7 +13,6 @@ use muster_core::NodeId;
 use muster_failpoint::failpoint;
 use muster_proto::peer as wire;
 use muster_store::Store;
-use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -27,6 +26,7 @@ use crate::error::Error;
 use crate::membership;
 use crate::options::RaftOptions;
 use crate::peer::{Channels, Lane, hello};
+use crate::status::metrics::CurrentMetrics;
 use crate::types::{LogId, OpenRaft, TypeConfig, Vote};
 
 /// The timeout of one request that asks a peer for the leader's last log entry.
@@ -230,7 +230,7 @@ impl Refill {
     }
 
     async fn ask_leader(&self) -> Option<LogId> {
-        let leader = self.raft.server_metrics().borrow_watched().current_leader?;
+        let leader = self.raft.current_server_metrics().current_leader?;
         match request_log_end(&self.channels, leader).await {
             Ok(end) => Some(end),
             Err(reason) => {
@@ -245,7 +245,7 @@ impl Refill {
     async fn reach(&self, end: LogId) -> bool {
         let mut logged_at = Instant::now();
         loop {
-            let vote = self.raft.server_metrics().borrow_watched().vote;
+            let vote = self.raft.current_server_metrics().vote;
             if !vote.committed || vote.leader_id != end.leader_id {
                 return false;
             }

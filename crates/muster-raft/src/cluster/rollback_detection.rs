@@ -11,12 +11,12 @@ use std::time::Duration;
 use muster_core::NodeId;
 use muster_proto::peer as wire;
 use muster_store::Store;
-use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::convert;
 use crate::error::Error;
+use crate::status::metrics::CurrentMetrics;
 use crate::time::housekeeping;
 use crate::types::{LogId, OpenRaft, Vote};
 
@@ -62,7 +62,7 @@ impl SeenPositions {
                 _ = interval.tick() => {}
                 () = stop.cancelled() => return,
             }
-            let members = raft.server_metrics().borrow_watched().membership_config.clone();
+            let members = raft.current_server_metrics().membership_config;
             for (node, _) in members.nodes() {
                 self.of(&raft, *node);
             }
@@ -74,8 +74,7 @@ impl SeenPosition {
     /// Returns the position of node `of` from the current Raft metrics. A leader knows the last entry that the node
     /// acknowledged, and a follower knows only its leader's vote.
     fn of(raft: &OpenRaft, of: NodeId) -> Option<Self> {
-        let metrics = raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = raft.current_metrics();
         let vote = metrics.vote;
         if vote.leader_id.node_id == of {
             return Some(Self { vote, log: None });

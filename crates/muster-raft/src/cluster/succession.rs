@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_core::NodeId;
-use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
 use crate::peer::{Channels, hello};
+use crate::status::metrics::CurrentMetrics;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
@@ -70,11 +70,7 @@ pub(crate) async fn watch_succession(
             _ = interval.tick() => {}
             () = stop.cancelled() => return,
         }
-        let members = {
-            let metrics = raft.server_metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.membership_config.membership().clone()
-        };
+        let members = raft.current_server_metrics().membership_config;
         for (member, _) in members.nodes().filter(|(member, _)| **member != ours.node) {
             let Ok(Some(response)) = hello(&channels, ours.node, *member).await else {
                 continue;

@@ -6,7 +6,6 @@ use std::time::Duration;
 use muster_core::{ChangeOutcome, ClusterCommand, Command, LogIndex, NodeId, Reply};
 use muster_failpoint::{Injected, failpoint};
 use openraft::ChangeMembers;
-use openraft::async_runtime::WatchReceiver;
 use openraft::raft::Precondition;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -14,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::handover::{HandOver, hand_over};
 use super::step::{self, MembershipAction, View};
 use super::{Membership, Parts};
+use crate::status::metrics::CurrentMetrics;
 use crate::status::silence::answered;
 use crate::storage::lock_yielding;
 use crate::types::{Address, LogId};
@@ -87,17 +87,13 @@ impl LeaderState {
     async fn current_view(&mut self) -> (View, Option<LogId>) {
         let parts = &self.parts;
         let me = parts.options.node;
-        let server = parts.raft.server_metrics();
-        let (stored, committed) = {
-            let server = server.borrow_watched();
-            let (now, committed) = (&server.membership_config, &server.committed_membership_config);
-            (now.clone(), now == committed)
-        };
+        let server = parts.raft.current_server_metrics();
+        let committed = server.membership_config == server.committed_membership_config;
+        let stored = server.membership_config;
         let membership = Membership::from(&*stored);
         let answers = answered(&parts.raft, me, parts.options.election_max);
         let (matched, last_log, purged) = {
-            let metrics = parts.raft.metrics();
-            let metrics = metrics.borrow_watched();
+            let metrics = parts.raft.current_metrics();
             let index = |id: &Option<LogId>| id.map_or(0, |id| id.index);
             let matched = metrics.replication.iter().flatten();
             let matched: BTreeMap<_, _> = matched.map(|(node, id)| (*node, index(id))).collect();

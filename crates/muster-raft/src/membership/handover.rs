@@ -2,11 +2,11 @@
 
 use muster_core::NodeId;
 use muster_failpoint::failpoint;
-use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 
 use super::{Membership, Parts};
 use crate::status::leadership::CurrentLeader;
+use crate::status::metrics::CurrentMetrics;
 use crate::status::silence::answered;
 use crate::storage::lock_yielding;
 
@@ -35,11 +35,7 @@ pub enum HandOver {
 /// On the leader, transfers leadership to `to` and waits for the outcome.
 pub(crate) async fn hand_over(parts: &Parts, to: NodeId) -> HandOver {
     let me = parts.options.node;
-    let membership = {
-        let server = parts.raft.server_metrics();
-        let server = server.borrow_watched();
-        Membership::from(&*server.membership_config)
-    };
+    let membership = Membership::from(&*parts.raft.current_server_metrics().membership_config);
     if to == me {
         return HandOver::LeadsAlready;
     }
@@ -100,8 +96,7 @@ pub(crate) async fn relinquish_leadership(parts: &Parts, is_eligible: impl Fn(No
     let answers = answered(&parts.raft, me, parts.options.election_max);
     let to = {
         let state = lock_yielding(&parts.state).await;
-        let metrics = parts.raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = parts.raft.current_metrics();
         let membership = Membership::from(&*metrics.membership_config);
         let drained = |node: NodeId| state.core.node(node).is_some_and(|row| row.drained);
         let matched = metrics.replication.iter().flatten();

@@ -31,6 +31,7 @@ use crate::peer::Channels;
 use crate::proposer::Submitter;
 use crate::status::contact::Contact;
 use crate::status::leadership::CurrentLeader;
+use crate::status::metrics::CurrentMetrics;
 use crate::status::role::Role;
 use crate::storage::AppliedState;
 use crate::types::{Address, OpenRaft, StoredMembership};
@@ -125,7 +126,7 @@ fn addresses(stored: &StoredMembership) -> BTreeMap<NodeId, String> {
 
 /// Saves the members' current addresses to disk.
 pub(crate) async fn note_members(raft: &OpenRaft, store: &Store) {
-    let members = addresses(&raft.server_metrics().borrow_watched().membership_config);
+    let members = addresses(&raft.current_server_metrics().membership_config);
     note(store, members).await;
 }
 

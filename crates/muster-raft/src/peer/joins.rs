@@ -5,7 +5,6 @@ use std::time::Duration;
 use muster_core::{ClusterCommand, ClusterRefusal, Command, NodeId, Refusal, Reply};
 use muster_proto::peer as wire;
 use muster_text::address::Address;
-use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
@@ -14,6 +13,7 @@ use crate::convert;
 use crate::handle::Progress;
 use crate::membership::{HandOver, Parts};
 use crate::peer::{Channels, Lane};
+use crate::status::metrics::CurrentMetrics;
 use crate::status::silence::answered;
 use crate::types::LogId;
 
@@ -64,8 +64,7 @@ pub(super) async fn join(
 
 /// Returns the members' replication progress as seen by this leader.
 pub(crate) fn own_progress(parts: &Parts) -> Progress {
-    let metrics = parts.raft.metrics();
-    let metrics = metrics.borrow_watched();
+    let metrics = parts.raft.current_metrics();
     let index = |id: &Option<LogId>| id.map_or(0, |id| id.index);
     let matched = metrics.replication.iter().flatten();
     Progress {

@@ -36,6 +36,7 @@ use crate::status::contact::Contact;
 use crate::status::facts::Facts;
 use crate::status::leadership::CurrentLeader;
 use crate::status::local_clients::LocalClients;
+use crate::status::metrics::CurrentMetrics;
 use crate::status::role::Role;
 use crate::storage::SnapshotData;
 use crate::storage::lock_yielding;
@@ -194,9 +195,7 @@ fn vote_request(request: wire::VoteRequest, raft: &OpenRaft) -> Result<VoteReque
         last_log_id: request.last_log.map(convert::log_id_in),
         // The message does not name the leader that started the transfer. That would matter only for lease reads, which
         // Muster does not use.
-        leadership_transfer_from: request
-            .leadership_transfer
-            .then(|| openraft::async_runtime::WatchReceiver::borrow_watched(&raft.server_metrics()).vote),
+        leadership_transfer_from: request.leadership_transfer.then(|| raft.current_server_metrics().vote),
     })
 }
 
@@ -310,10 +309,7 @@ impl Peer for PeerServer {
         };
         if let Some(running) = self.running.get() {
             reply.initialised = running.raft.is_initialized().await.map_err(stopped)?;
-            let metrics = running.raft.server_metrics();
-            let membership = openraft::async_runtime::WatchReceiver::borrow_watched(&metrics)
-                .membership_config
-                .clone();
+            let membership = running.raft.current_server_metrics().membership_config;
             reply.members = membership.nodes().map(|(id, _)| *id).collect();
             reply.leader = match *running.lead.borrow() {
                 CurrentLeader::Nobody { .. } => 0,

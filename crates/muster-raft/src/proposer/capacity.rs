@@ -9,7 +9,7 @@ use super::entry;
 use crate::resources::disk_space;
 use crate::resources::memory::Memory;
 use crate::status::leadership::CurrentLeader;
-use crate::status::silence::without_majority;
+use crate::status::metrics::without_majority;
 
 /// A leader that has applied no entry for this long counts as partitioned rather than slow. It then does not reject new
 /// jobs for queueing delay, and its clients detect the failure by their timeouts.

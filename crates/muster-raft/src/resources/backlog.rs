@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use muster_core::{Feature, NodeId};
 use muster_store::Store;
-use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::memory::{Memory, NearlyFull, smallest_limit};
 use crate::status::facts::Facts;
+use crate::status::metrics::CurrentMetrics;
 use crate::storage::{AppliedState, lock_yielding};
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
@@ -89,7 +89,7 @@ impl BacklogWatch {
             .configured
             .unwrap_or_else(|| default_limit(self.store.space().size, self.memory.own()));
         self.facts.set_backlog_limit(own);
-        let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        let members = self.raft.current_server_metrics().membership_config;
         let others = members.nodes().map(|(node, _)| *node).filter(|node| *node != self.node);
         smallest_limit(others.filter_map(|node| self.facts.backlog_limit(node)).chain([own]))
     }

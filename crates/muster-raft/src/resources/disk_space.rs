@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use muster_core::{Command, NodeId};
 use muster_store::{SpaceLevel, Store};
-use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -21,6 +20,7 @@ use crate::blocking::blocking;
 use crate::proposer::has_new_jobs;
 use crate::status::facts::Facts;
 use crate::status::leadership::CurrentLeader;
+use crate::status::metrics::CurrentMetrics;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
@@ -181,7 +181,7 @@ impl DiskWatcher {
         if !matches!(*self.lead.borrow(), CurrentLeader::Me { .. }) {
             return None;
         }
-        let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        let membership = self.raft.current_server_metrics().membership_config;
         let room = |node| {
             if node == self.node {
                 own
@@ -196,8 +196,7 @@ impl DiskWatcher {
     /// voter.
     async fn hand_over(&self) -> bool {
         let target = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
+            let metrics = self.raft.current_metrics();
             let voters: BTreeSet<_> = metrics.membership_config.voter_ids().collect();
             let replicated = metrics.replication.iter().flatten();
             let fit = |node: &NodeId| voters.contains(node) && self.facts.room(*node) == Some(SpaceLevel::Enough);

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use muster_core::{Command, Feature, HistoryCommand, Millis, NodeId};
 use muster_store::Store;
-use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -15,6 +14,7 @@ use crate::blocking::blocking;
 use crate::proposer::Submitter;
 use crate::status::facts::Facts;
 use crate::status::leadership::CurrentLeader;
+use crate::status::metrics::CurrentMetrics;
 use crate::storage::{AppliedState, lock_yielding};
 use crate::time::clock::ReplicatedClock;
 use crate::time::housekeeping;
@@ -104,7 +104,7 @@ impl HistoryWatch {
         if !Feature::HistoryManagement.is_active_at(level) {
             return None;
         }
-        let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        let membership = self.raft.current_server_metrics().membership_config;
         let size = |node: NodeId| {
             let facts = if node == self.node {
                 Some(self.facts.own())

@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use muster_core::NodeId;
-use openraft::async_runtime::WatchReceiver;
 use tokio_util::sync::CancellationToken;
 
 use crate::status::facts::Facts;
+use crate::status::metrics::CurrentMetrics;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
@@ -134,7 +134,7 @@ impl MemoryWatch {
                 _ = tick.tick() => {}
                 () = stop.cancelled() => return,
             }
-            let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
+            let members = self.raft.current_server_metrics().membership_config;
             let others = members.nodes().map(|(node, _)| *node).filter(|node| *node != self.node);
             let reported = others.filter_map(|node| self.facts.jobs_memory(node));
             let limit = smallest_limit(reported.chain([self.memory.own()]));

@@ -10,13 +10,13 @@ use std::time::Duration;
 use muster_core::LogIndex;
 use muster_failpoint::{Injected, failpoint};
 use muster_store::{LogStore, SpaceLevel};
-use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking::blocking;
 use crate::options::RaftOptions;
 use crate::peer::Channels;
+use crate::status::metrics::CurrentMetrics;
 use crate::status::silence::answered;
 use crate::time::housekeeping;
 use crate::types::{LogId, OpenRaft};
@@ -121,8 +121,7 @@ impl Purger {
         } else {
             0
         };
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.raft.current_metrics();
         let applied = metrics.last_applied.as_ref().map_or(0, |id| id.index);
         let mut upto = point.index.min(applied);
         if self.log().bytes() < LAGGING_MEMBER_FACTOR * keep + allowance {
@@ -145,7 +144,7 @@ impl Purger {
     async fn purge(&self, upto: LogIndex) -> Result<(), String> {
         let started = Instant::now();
         let covered = |id: Option<&LogId>| id.is_some_and(|id| id.index >= upto);
-        let flushed = covered(self.raft.metrics().borrow_watched().snapshot.as_ref());
+        let flushed = covered(self.raft.current_metrics().snapshot.as_ref());
         if !flushed && self.store.room() == SpaceLevel::Out {
             return Err("not enough disk space to flush the state".to_owned());
         }

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use muster_core::{Core, Feature, LogIndex, NodeId};
 use muster_proto::peer as wire;
 use muster_store::Store;
-use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
 use crate::status::facts::{EVERY, Facts};
+use crate::status::metrics::CurrentMetrics;
 use crate::storage::{AppliedState, lock_yielding};
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
@@ -188,7 +188,7 @@ impl Agreement {
     }
 
     fn compare(&self, own: &BTreeMap<LogIndex, u64>) -> Verdict {
-        let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        let membership = self.raft.current_server_metrics().membership_config;
         let others = membership.nodes().filter(|(node, _)| **node != self.node);
         let others = others.filter_map(|(node, _)| {
             let hashes = self.facts.of(*node)?.hashes;

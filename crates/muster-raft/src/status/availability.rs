@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::status::silence::without_majority;
+use crate::status::metrics::without_majority;
 use crate::types::OpenRaft;
 
 const SAMPLE_EVERY: Duration = Duration::from_millis(250);

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_core::NodeId;
-use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::membership::Membership;
 use crate::status::freshness::Confirmations;
+use crate::status::metrics::CurrentMetrics;
 use crate::storage::{AppliedState, BusyTime, lock_yielding};
 use crate::time::housekeeping;
 use crate::types::{LogId, OpenRaft};
@@ -48,8 +48,7 @@ impl GaugePublisher {
             let now = Instant::now();
             busy.set(self.busy.take_ratio(now - std::mem::replace(&mut published_at, now)));
             let (membership, applied_index) = {
-                let raft_metrics = self.raft.metrics();
-                let raft_metrics = raft_metrics.borrow_watched();
+                let raft_metrics = self.raft.current_metrics();
                 let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
                 let applied_index = index(raft_metrics.last_applied);
                 last.set(raft_metrics.last_log_index.unwrap_or_default() as f64);

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use muster_core::{Command, NodeId};
-use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::proposer::Submitter;
 use crate::status::facts::Facts;
+use crate::status::metrics::CurrentMetrics;
 use crate::types::OpenRaft;
 
 /// The longest wait for all members of a new cluster to report their feature levels.
@@ -32,7 +32,7 @@ pub struct MemberLevel {
 
 /// Returns the version and highest feature level that each member reported recently.
 pub(crate) fn member_levels(raft: &OpenRaft, facts: &Facts, own: NodeId) -> Vec<MemberLevel> {
-    let membership = raft.server_metrics().borrow_watched().membership_config.clone();
+    let membership = raft.current_server_metrics().membership_config;
     let supported = |node: NodeId| {
         let facts = if node == own { Some(facts.own()) } else { facts.of(node) };
         facts.map(|facts| (facts.version, facts.level_max))

@@ -9,5 +9,6 @@ pub(crate) mod gauges;
 pub(crate) mod leadership;
 pub(crate) mod level;
 pub(crate) mod local_clients;
+pub(crate) mod metrics;
 pub(crate) mod role;
 pub(crate) mod silence;

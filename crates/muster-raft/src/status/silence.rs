@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use muster_core::NodeId;
 use openraft::Instant as _;
-use openraft::async_runtime::WatchReceiver;
 use tokio_util::sync::CancellationToken;
 
 use crate::peer::Channels;
 use crate::status::contact::Contact;
+use crate::status::metrics::{CurrentMetrics, without_majority};
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
@@ -22,21 +22,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// On the leader, returns whether each other member has responded within `recent`.
 pub(crate) fn answered(raft: &OpenRaft, node: NodeId, recent: Duration) -> BTreeMap<NodeId, bool> {
-    let metrics = raft.metrics();
-    let metrics = metrics.borrow_watched();
+    let metrics = raft.current_metrics();
     let others = metrics.heartbeat.iter().flatten().filter(|(other, _)| **other != node);
     others
         .map(|(other, at)| (*other, at.is_some_and(|at| at.elapsed() < recent)))
         .collect()
-}
-
-/// Returns the time since a majority last acknowledged this leader, or `None` if this node is not the leader or is the
-/// only voter.
-pub(crate) fn without_majority(raft: &OpenRaft) -> Option<Duration> {
-    let metrics = raft.metrics();
-    let metrics = metrics.borrow_watched();
-    metrics.membership_config.voter_ids().nth(1)?;
-    Some(metrics.last_quorum_acked?.elapsed())
 }
 
 /// Logs changes in the reachability of the members and the quorum until `stop` is cancelled. `channels` identifies the
@@ -58,7 +48,7 @@ pub(crate) async fn report_silence(
             _ = interval.tick() => {}
             () = stop.cancelled() => return,
         }
-        let leads = raft.server_metrics().borrow_watched().current_leader == Some(node);
+        let leads = raft.current_server_metrics().current_leader == Some(node);
         let silence = if leads {
             without_majority(&raft).unwrap_or_default()
         } else {

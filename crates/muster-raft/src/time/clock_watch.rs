@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use metrics::Gauge;
 use muster_core::NodeId;
-use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::membership::{Parts, relinquish_leadership};
 use crate::status::facts::EVERY;
+use crate::status::metrics::CurrentMetrics;
 use crate::time::clock::{CLOCK_TOLERANCE, ClockStatus, ReplicatedClock};
 use crate::time::housekeeping;
 
@@ -87,13 +87,7 @@ impl ClockWatch {
     }
 
     fn clock_status(&self) -> ClockStatus {
-        let members = self
-            .parts
-            .raft
-            .server_metrics()
-            .borrow_watched()
-            .membership_config
-            .clone();
+        let members = self.parts.raft.current_server_metrics().membership_config;
         let members: Vec<NodeId> = members.nodes().map(|(node, _)| *node).collect();
         self.clock.compare(&members)
     }

@@ -10,5 +10,6 @@ mod paging;
 mod reads;
 mod refill;
 mod slow;
+mod status;
 mod tls;
 mod transfer;
