@@ -102,13 +102,15 @@ async fn lease(
         Instant::now() + FETCH_TIMEOUT,
     );
     let mut applied = context.consensus.applied();
+    // The borrow must end before the state is locked, or it would block the Raft thread.
+    let proposed_after = *applied.borrow();
     let session = SessionSpec {
         session: id,
         node: context.options.node,
         worker: worker.name.clone(),
         class: worker.class.clone(),
         ttl: worker.ttl,
-        proposed_after: *applied.borrow(),
+        proposed_after,
         confirms_starts: worker.confirms_starts && context.has(Feature::Suspects),
     };
     let too_late = || {
