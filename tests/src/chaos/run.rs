@@ -34,6 +34,8 @@ const CLOCK_TOLERANCE: Duration = Duration::from_secs(25);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a chaos run waits for its cluster to start. It allows for five nodes on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
+/// How long the clients may take to finish after the last fault.
+const CLIENTS_TIMEOUT: Duration = DRAIN_TIMEOUT.saturating_mul(2);
 /// Additional settings for `cluster.toml`, which disconnect the workers that remain on a drained node after 4 seconds.
 const EXTRA_CONFIG: &str = "\n[server]\nsession_drain = \"4s\"\n";
 /// A chaos run of at least this length fails unless its workload exercised every product feature that the checkers
@@ -128,9 +130,16 @@ impl Running {
             at: world.recorder.now(),
         });
         world.over.send_replace(true);
-        for client in clients {
-            if client.await.is_err() {
-                world.complaints.add("a client ended in a panic".into());
+        // Some clients retry until they succeed, which never happens if the cluster does not recover.
+        for mut client in clients {
+            match tokio::time::timeout_at((healed + CLIENTS_TIMEOUT).into(), &mut client).await {
+                Ok(Ok(())) => {}
+                Ok(Err(_)) => world.complaints.add("a client ended in a panic".into()),
+                Err(_) => {
+                    client.abort();
+                    let message = format!("a client is still running {CLIENTS_TIMEOUT:?} after the last fault");
+                    world.complaints.add(message);
+                }
             }
         }
         if stabilizing.await.is_err() {
