@@ -180,7 +180,7 @@ mod tests {
     use crate::catalog::tests::base;
     use crate::location::Location;
     use crate::progress::silent;
-    use crate::restore::replay::fetch_segment;
+    use crate::restore::replay::unpack;
     use crate::restore::{Plan, open_state, replay};
     use crate::segment::ArchiveEnd;
 
@@ -250,7 +250,8 @@ mod tests {
             last: 200,
             bytes: 0,
         };
-        let (head, entries) = fetch_segment(&repository, whole, &Trust::Unsigned).await.unwrap();
+        let packed = fetch_packed(&repository, whole, &Trust::Unsigned).await.unwrap();
+        let (head, entries) = unpack(&repository, packed).await.unwrap();
         assert_eq!(entries, (1..=200).map(entry).collect::<Vec<_>>());
         assert!(head.begins && head.chain_before == ArchiveEnd::beginning(7, 1).chain.0);
         // The next round continues from there.
@@ -275,7 +276,8 @@ mod tests {
         assert_eq!(names(&reader).await, [(1, 30), (31, 70), (71, 110), (111, 120)]);
         let mut read = Vec::new();
         for segment in segments_after(&reader, 0).await.unwrap() {
-            let (head, entries) = fetch_segment(&reader, segment, &Trust::Unsigned).await.unwrap();
+            let packed = fetch_packed(&reader, segment, &Trust::Unsigned).await.unwrap();
+            let (head, entries) = unpack(&reader, packed).await.unwrap();
             assert!(head.encrypted_to.is_some());
             read.extend(entries);
         }

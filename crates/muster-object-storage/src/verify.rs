@@ -94,7 +94,7 @@ async fn in_dir(
     progress: &ProgressSink,
 ) -> Result<Verified> {
     let data = dir.join("data");
-    let state = fetch_state(repository, &plan.backup, &data, progress).await?;
+    let mut state = fetch_state(repository, &plan.backup, &data, progress).await?;
     let store = state.store().clone();
     let scanned = {
         let mut meter = Meter::new(progress, BackupPhase::Read, 0);
@@ -104,7 +104,7 @@ async fn in_dir(
     };
     let (mut state, blobs) = blocking(move || {
         let mut blobs = Blobs::new();
-        collect_blobs(&state, &mut blobs)?;
+        collect_blobs(&mut state, &mut blobs)?;
         Ok((state, blobs))
     })
     .await?;
@@ -113,7 +113,7 @@ async fn in_dir(
     let blobs = blocking(move || {
         let mut blobs = blobs;
         state.write().map_err(Error::raft("writing the state"))?;
-        collect_blobs(&state, &mut blobs)?;
+        collect_blobs(&mut state, &mut blobs)?;
         Ok(blobs)
     })
     .await?;
@@ -137,7 +137,7 @@ async fn in_dir(
 
 /// Adds to `blobs` the references to payloads in object storage of all jobs that can still run: live jobs, and dead
 /// jobs, which can be redriven.
-fn collect_blobs(state: &OfflineState, blobs: &mut Blobs) -> Result<()> {
+fn collect_blobs(state: &mut OfflineState, blobs: &mut Blobs) -> Result<()> {
     let mut add = |rows: Vec<std::sync::Arc<JobRow>>| {
         let found = rows.iter().filter_map(|row| row.spec.blob());
         blobs.extend(found.map(|blob| ((blob.job, blob.stored_at), blob.clone())));
@@ -146,7 +146,7 @@ fn collect_blobs(state: &OfflineState, blobs: &mut Blobs) -> Result<()> {
         states: vec![JobState::Dead],
         ..JobFilter::default()
     };
-    let (core, history) = (state.core(), state.store().state());
+    let (history, core) = (state.store().state().clone(), state.core());
     for tenant in (1..=u64::MAX)
         .map(TenantId)
         .take_while(|id| core.tenant_name(*id).is_some())

@@ -1,19 +1,24 @@
 //! Replays entries on the state of a stopped node or an unpacked backup, and turns that state into a new cluster.
 
-use muster_core::{Core, Eviction, LEVEL_MAX, LEVEL_MIN, LogIndex, NodeId};
+use std::ops::Deref;
+use std::sync::Arc;
+
+use muster_core::{Core, LEVEL_MAX, LEVEL_MIN, LogIndex, NodeId};
 use muster_store::{Identity, LogEntry, LogPosition, Store};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::convert;
 use crate::error::Error;
 use crate::options::MemberConfig;
-use crate::storage::{AppliedState, Decoded, LOADED_MAX, StateFacts};
+use crate::resources::memory::Memory;
+use crate::storage::{AppliedState, CheckpointWriter, Decoded, LOADED_MAX, StateFacts};
 use crate::types::{LeaderId, LogId, Vote};
 
 /// The number of changed rows and finished jobs at which an offline log replay writes a checkpoint. This limits the
 /// memory usage of a long replay.
 const WRITE_AFTER: usize = 50_000;
-/// The growth of the evictable jobs in bytes after which a checkpoint is written. It is less than a checkpoint evicts.
-const WRITE_AFTER_GROWTH: u64 = 8 << 20;
+/// The size of the changes at which a checkpoint is written. It is less than a checkpoint evicts.
+const WRITE_AFTER_BYTES: u64 = 8 << 20;
 /// The number of bytes that an offline replay reads from the log at a time.
 const READ_BYTES: usize = 4 << 20;
 
@@ -41,9 +46,11 @@ pub struct NewClusterParams {
 /// The applied state of a data directory that is open but not in use by a running node.
 pub struct OfflineState {
     store: Store,
-    applied: AppliedState,
-    /// The memory of evictable jobs above which the next checkpoint is due.
-    write_above: u64,
+    applied: Arc<Mutex<AppliedState>>,
+    /// Evicts jobs and moves payloads to files, as on a running node.
+    checkpoints: CheckpointWriter,
+    /// The approximate size of the changes since the last checkpoint.
+    unwritten_bytes: u64,
 }
 
 impl OfflineState {
@@ -51,28 +58,29 @@ impl OfflineState {
     pub fn open(store: Store) -> Result<Self, Error> {
         let applied = AppliedState::restore(store.state().restore()?)?;
         check_level_supported(applied.core.level(), applied.core.meta().applied)?;
-        let write_above = applied.core.evictable_memory() + WRITE_AFTER_GROWTH;
+        let applied = Arc::new(Mutex::new(applied));
         Ok(Self {
+            checkpoints: CheckpointWriter::new(store.clone(), applied.clone(), Memory::new(0)),
             store,
             applied,
-            write_above,
+            unwritten_bytes: 0,
         })
     }
 
-    /// Returns the state machine.
-    pub fn core(&self) -> &Core {
-        &self.applied.core
+    /// Returns the state machine. The exclusive borrow prevents a second attempt to lock it.
+    pub fn core(&mut self) -> impl Deref<Target = Core> {
+        MutexGuard::map(self.applied.lock(), |applied| &mut applied.core)
     }
 
     /// Returns a summary of the state, such as its log position, hash and job counts, or `None` before the first log
     /// entry.
     pub fn facts(&self) -> Option<StateFacts> {
-        self.applied.facts()
+        self.applied.lock().facts()
     }
 
     /// Returns the position of the last applied entry.
     pub fn applied(&self) -> Option<LogPosition> {
-        self.applied.last.map(convert::position)
+        self.applied.lock().last.map(convert::position)
     }
 
     /// Returns the store of the data directory.
@@ -82,7 +90,7 @@ impl OfflineState {
 
     /// Applies the next entry. After an error, the directory must not be used.
     pub fn apply(&mut self, entry: LogEntry) -> Result<(), Error> {
-        let next = self.applied.last.map_or(0, |last| last.index + 1);
+        let next = self.applied().map_or(0, |last| last.index + 1);
         if entry.position.index != next {
             return Err(Error::Storage(format!(
                 "log entry {} cannot follow entry {}",
@@ -91,15 +99,20 @@ impl OfflineState {
             )));
         }
         let corrupt = |error: String| Error::Storage(format!("log entry {next}: {error}"));
+        let entry_bytes = entry.data.len() as u64;
         let entry = convert::entry_from_store(entry).map_err(|error| corrupt(error.to_string()))?;
         let entry = Decoded::new(entry, None).map_err(|error| corrupt(error.to_string()))?;
         check_level_supported(entry.sets_level().unwrap_or(LEVEL_MIN), next)?;
-        self.applied.apply(entry).map_err(|error| corrupt(error.to_string()))?;
-        let core = &self.applied.core;
-        if self.applied.ended.len() + core.changes_len() >= WRITE_AFTER
-            || core.evictable_memory() > self.write_above
-            || core.loaded_memory() > LOADED_MAX
-        {
+        let mut applied = self.applied.lock();
+        let memory = applied.core.memory();
+        applied.apply(entry).map_err(|error| corrupt(error.to_string()))?;
+        // A small entry can create or finish large jobs, and a large one can leave the memory unchanged.
+        self.unwritten_bytes += entry_bytes.max(applied.core.memory().abs_diff(memory));
+        let is_due = applied.ended.len() + applied.core.changes_len() >= WRITE_AFTER
+            || self.unwritten_bytes >= WRITE_AFTER_BYTES
+            || applied.core.loaded_memory() > LOADED_MAX;
+        drop(applied);
+        if is_due {
             self.write()?;
         }
         Ok(())
@@ -110,7 +123,7 @@ impl OfflineState {
     pub fn replay(&mut self) -> Result<u64, Error> {
         let mut replayed = 0;
         loop {
-            let from = self.applied.last.map_or(0, |last| last.index + 1);
+            let from = self.applied().map_or(0, |last| last.index + 1);
             let entries = self.store.log().read(from, LogIndex::MAX, READ_BYTES)?;
             if entries.is_empty() {
                 return Ok(replayed);
@@ -124,21 +137,15 @@ impl OfflineState {
 
     /// Writes a checkpoint of the state.
     pub fn write(&mut self) -> Result<(), Error> {
-        self.applied.check_intact()?;
-        let mut eviction = Eviction::new(self.store.state().resident_max());
-        self.applied.core.evict_some(&mut eviction, usize::MAX);
-        self.write_above = self.applied.core.evictable_memory() + WRITE_AFTER_GROWTH;
-        let checkpoint = self.applied.take_checkpoint(Vec::new());
-        self.store.state().write(checkpoint)?;
-        self.applied.core.checkpoint_written();
-        Ok(())
+        self.unwritten_bytes = 0;
+        self.checkpoints.write().map(drop)
     }
 
     /// Turns the state into the initial state of a new cluster: all worker sessions are closed, and their running jobs
     /// return to the queue. Closes the data directory, after which the node can start on it.
     pub fn refound(mut self, params: &NewClusterParams) -> Result<(), Error> {
-        let last = self
-            .applied
+        let mut applied = self.applied.lock();
+        let last = applied
             .last
             .ok_or_else(|| Error::Storage("the state is empty and cannot be used to start a cluster".to_owned()))?;
         if params.index <= last.index {
@@ -156,11 +163,12 @@ impl OfflineState {
         let membership =
             convert::voting_members(&params.members, begin).map_err(|error| Error::Options(error.to_string()))?;
         let members = convert::core_members(membership.membership());
-        let core = &mut self.applied.core;
-        let events = core.refound(params.index, params.cluster, &members).events;
-        self.applied.note_ended(&events);
-        self.applied.last = Some(begin);
-        self.applied.membership = membership;
+        let events = applied.core.refound(params.index, params.cluster, &members).events;
+        applied.note_ended(&events);
+        applied.last = Some(begin);
+        applied.membership = membership;
+        let level = applied.core.level();
+        drop(applied);
         self.write()?;
         let identity = Identity {
             predecessor: params.predecessor,
@@ -172,7 +180,7 @@ impl OfflineState {
             leader_id,
             committed: false,
         });
-        self.store.raise_level(self.applied.core.level())?;
+        self.store.raise_level(level)?;
         self.store.start_new_cluster(identity, convert::position(begin), vote)?;
         self.store.close()?;
         Ok(())

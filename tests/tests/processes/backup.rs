@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
+#[cfg(target_os = "linux")]
+mod memory;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -9,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use muster_client::{Client, Enqueue, JobState, ListJobs, RawJob};
-use muster_tests::{Cluster, RawWorker, call_json, eventually, muster};
+use muster_tests::{Cluster, CommandOutput, NodePorts, RawWorker, call_json, eventually, muster};
 use serde_json::json;
 use tokio::process::{Child, Command};
 
@@ -41,6 +44,27 @@ async fn cluster(url: Option<&str>, more: &str) -> (tempfile::TempDir, String, C
     let url = url.map_or_else(|| text(&dir.path().join("backups")), str::to_owned);
     let table = table(dir.path(), &url, more).await;
     (dir, table.clone(), Cluster::prepare(&table))
+}
+
+/// Prepares a cluster of one node in the subdirectory `name` of `dir`.
+fn single_node(dir: &Path, name: &str, tables: &str) -> Cluster {
+    let path = dir.join(name);
+    std::fs::create_dir(&path).unwrap();
+    Cluster::prepare_in(&path, &NodePorts::choose(1), tables, |_| Vec::new())
+}
+
+/// Starts a cluster, creates its first backup, and returns a client.
+async fn start_and_back_up(cluster: &mut Cluster) -> Client {
+    cluster.start_all();
+    created(create(cluster, cluster.leader().await)).await;
+    cluster.client().await
+}
+
+/// Restores all nodes of a cluster that has not started yet.
+async fn restore_into(cluster: &Cluster, options: &[&str]) -> CommandOutput {
+    let file = text(cluster.config_file(1));
+    let arguments = ["backup", "restore", "-o", "json", "--all-nodes", "--config", &file];
+    muster(&[&arguments, options].concat(), &[]).await
 }
 
 /// Opens a worker session that accepts one job of the kind `held` and never reports it.

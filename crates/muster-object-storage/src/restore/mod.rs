@@ -260,7 +260,14 @@ fn remove(dir: &Path) {
 
 /// Opens a directory that the restore created and loads its state. Performs blocking I/O.
 pub(crate) fn open_state(dir: &Path) -> Result<OfflineState> {
-    let store = Store::open(StoreOptions::new(dir)).map_err(Error::store(format!("opening {}", dir.display())))?;
+    // These limits fit the smallest `memory_limit`, so that any machine that ran the cluster can restore it.
+    let options = StoreOptions {
+        payloads_max: 16 << 20,
+        resident_max: 32 << 20,
+        cache_bytes: 32 << 20,
+        ..StoreOptions::new(dir)
+    };
+    let store = Store::open(options).map_err(Error::store(format!("opening {}", dir.display())))?;
     OfflineState::open(store).map_err(Error::raft("loading the state"))
 }
 

@@ -20,8 +20,8 @@ use crate::segment::{self, SegmentHead};
 
 /// Limits on prefetching archived log segments during a replay: the target size in stored bytes, and the minimum and
 /// maximum number of segments.
-const AHEAD_BYTES: u64 = 4 << 20;
-const AHEAD_MIN: u64 = 4;
+const AHEAD_BYTES: u64 = 16 << 20;
+const AHEAD_MIN: u64 = 1;
 const AHEAD_MAX: u64 = 32;
 
 /// The statistics of replaying the archived log on top of a backup.
@@ -95,7 +95,7 @@ impl Replay<'_> {
     async fn apply(&mut self, repository: &Repository, trust: &Trust, segments: &[Segment]) -> Result<()> {
         let fetch = |segment: &Segment| {
             let (repository, trust, segment) = (repository.clone(), trust.clone(), *segment);
-            let fetching = tokio::spawn(async move { fetch_segment(&repository, segment, &trust).await });
+            let fetching = tokio::spawn(async move { fetch_packed(&repository, segment, &trust).await });
             async move {
                 fetching
                     .await
@@ -104,7 +104,8 @@ impl Replay<'_> {
         };
         let mut downloads = futures::stream::iter(segments).map(fetch).buffered(ahead(segments));
         while let Some(download) = downloads.next().await {
-            let (head, entries) = download?;
+            // Only one segment is decompressed at a time, because it can be far larger than its object.
+            let (head, entries) = unpack(repository, download?).await?;
             self.chain = Some(check_chain(&head, &entries, self.chain)?);
             self.replayed.segments += 1;
             for entry in entries {
@@ -159,7 +160,7 @@ fn ahead(segments: &[Segment]) -> usize {
 }
 
 /// Returns whether an archived log entry is past the point to restore to.
-fn beyond(state: &OfflineState, entry: &LogEntry, stop: Option<Stop>) -> Result<bool> {
+fn beyond(state: &mut OfflineState, entry: &LogEntry, stop: Option<Stop>) -> Result<bool> {
     Ok(match stop {
         None => false,
         Some(Stop::Index(index)) => entry.position.index > index,
@@ -202,15 +203,13 @@ fn check_chain(
     Ok(after)
 }
 
-/// Downloads and verifies a segment of the archived log, and decodes its entries.
-pub(crate) async fn fetch_segment(
+/// Decrypts and decodes the entries of a downloaded segment.
+pub(crate) async fn unpack(
     repository: &Repository,
-    segment: Segment,
-    trust: &Trust,
+    (head, packed): (SegmentHead, Bytes),
 ) -> Result<(SegmentHead, Vec<LogEntry>)> {
-    let (head, packed) = fetch_packed(repository, segment, trust).await?;
     let (path, encryption) = (
-        repository.segment(segment.first, segment.last),
+        repository.segment(head.first.index, head.last.index),
         repository.encryption.clone(),
     );
     blocking(move || {
