@@ -2,7 +2,7 @@
 //! segments.
 //!
 //! There is no coordination between archivers. Each leader continues from the end of the archive in the object store.
-//! Segments from two leaders can overlap, which is harmless because they contain the same committed entries.
+//! Segments from two nodes can overlap, which is harmless because they contain the same committed entries.
 
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,7 @@ pub struct ArchiveStatus {
     pub archived_index: LogIndex,
     /// The number of applied entries that are not archived yet.
     pub lag_entries: u64,
-    /// How long applied log entries have been waiting to be archived.
+    /// An upper bound on how long those entries have been waiting.
     pub lag: Duration,
     /// When this node last uploaded a batch of log entries (a segment) to the archive.
     pub last_sent: Option<Timestamp>,
@@ -37,6 +37,26 @@ pub struct ArchiveStatus {
     pub gaps: u64,
     /// The error of the last attempt to upload new log entries, if it failed.
     pub error: Option<String>,
+    /// The time of the last upload pass that succeeded, or else of this leader's first pass.
+    complete_at: Option<Instant>,
+}
+
+impl ArchiveStatus {
+    /// Updates the lag, which grows between uploads and during them.
+    pub(crate) fn refresh(&mut self, raft: &Raft) {
+        self.active = raft.role().borrow().is_leader();
+        let applied = *raft.applied().borrow();
+        // The log of a restored or recovered cluster starts far above index 0.
+        let purged = raft.store().log().bounds().purged.map_or(0, |purged| purged.index);
+        let behind = applied.saturating_sub(if self.archived_index == 0 {
+            purged
+        } else {
+            self.archived_index
+        });
+        self.lag_entries = if self.active { behind } else { 0 };
+        let since = self.complete_at.filter(|_| self.lag_entries > 0);
+        self.lag = since.map_or(Duration::ZERO, |since| since.elapsed());
+    }
 }
 
 /// Uploads the committed Raft log to object storage while this node is the leader, for point-in-time restores.
@@ -51,8 +71,6 @@ pub(crate) struct Archiver {
     end: Option<ArchiveEnd>,
     /// The highest log index that is known to be archived.
     known: LogIndex,
-    /// The time since which unarchived entries have been waiting.
-    waiting_since: Option<Instant>,
     /// True if log entries were found to have been purged before they were archived, and no upload pass has succeeded
     /// since.
     gap: bool,
@@ -85,18 +103,18 @@ impl Archiver {
             bytes_max,
             end: None,
             known: 0,
-            waiting_since: None,
             gap: false,
             status: ArchiveStatus::default(),
         }
     }
 
-    /// Stops archiving because this node is no longer the leader.
+    /// Stops archiving if this node was the leader.
     pub(crate) fn step_down(&mut self) {
+        if self.status.complete_at.take().is_none() {
+            return;
+        }
         self.end = None;
-        self.waiting_since = None;
         self.gap = false;
-        self.status.active = false;
         self.status.error = None;
         self.publish();
     }
@@ -123,22 +141,44 @@ impl Archiver {
         outcome
     }
 
+    /// Uploads the entries that a stopped node has applied and the archive lacks, even if it was a follower. Applied entries
+    /// are committed, and the leader may be stopping too.
+    pub(crate) async fn final_round(mut self, was_leader: bool) -> Result<()> {
+        let applied = *self.raft.applied().borrow();
+        let purged = self.raft.store().log().bounds().purged.map_or(0, |purged| purged.index);
+        let newest = self.newest().await?;
+        match newest {
+            // If all segments were pruned, the leader continues a hash chain that a follower does not know.
+            None if !was_leader => return Ok(()),
+            Some((last, _)) if last >= applied => return Ok(()),
+            // Only a running leader may leave a gap, because it then creates a backup.
+            Some((last, _)) if last < purged => {
+                return Err(Error::Invalid(format!(
+                    "the archive ends at entry {last}, but this node's log starts after {purged}"
+                )));
+            }
+            _ => {}
+        }
+        self.end = Some(self.find_end(newest).await?);
+        self.round().await.map(drop)
+    }
+
     async fn try_round(&mut self) -> Result<Round> {
-        self.status.active = true;
+        // Later entries wait for the next pass. Otherwise, a busy cluster would upload small objects continuously.
+        let (started, applied) = (Instant::now(), *self.raft.applied().borrow());
+        self.status.complete_at.get_or_insert(started);
         let mut round = Round::default();
         loop {
-            let applied = *self.raft.applied().borrow();
             let end = match self.end {
                 Some(end) => end,
-                None => self.find_end().await?,
+                None => self.find_end(self.newest().await?).await?,
             };
             self.end = Some(end);
             if end.next > applied {
-                self.waiting_since = None;
+                self.status.complete_at = Some(started);
                 round.gap = std::mem::take(&mut self.gap);
                 return Ok(round);
             }
-            self.waiting_since.get_or_insert_with(Instant::now);
             self.publish();
             failpoint!("archive.segment.before_read", Error::injected);
             let entries = match self.read(end.next, applied) {
@@ -179,7 +219,6 @@ impl Archiver {
             round.sent += 1;
             metrics::counter!("muster_backup_archive_segments_total").increment(1);
             metrics::counter!("muster_backup_archive_bytes_total").increment(size);
-            self.waiting_since = Some(Instant::now());
         }
     }
 
@@ -215,8 +254,8 @@ impl Archiver {
         metrics::counter!("muster_backup_archive_gaps_total").increment(1);
     }
 
-    /// Determines where archiving continues, from the segments in the object store.
-    async fn find_end(&mut self) -> Result<ArchiveEnd> {
+    /// Determines where archiving continues, from the newest segment in the object store.
+    async fn find_end(&mut self, newest: Option<(LogIndex, Path)>) -> Result<ArchiveEnd> {
         let (cluster, first_kept) = (
             self.repository.cluster(),
             self.raft
@@ -226,7 +265,7 @@ impl Archiver {
                 .purged
                 .map_or(0, |purged| purged.index + 1),
         );
-        let Some((_, path)) = self.newest().await? else {
+        let Some((_, path)) = newest else {
             // Segments that this node knows were archived are missing: they were deleted, or their disk is not mounted.
             if self.known > 0 && first_kept > self.known + 1 {
                 self.report_gap(self.known + 1, first_kept - 1);
@@ -285,15 +324,7 @@ impl Archiver {
     }
 
     fn publish(&mut self) {
-        let applied = *self.raft.applied().borrow();
-        // The log of a restored or recovered cluster starts far above index 0.
-        let purged_index = self.raft.store().log().bounds().purged.map_or(0, |purged| purged.index);
-        self.status.lag_entries = if self.status.active {
-            applied.saturating_sub(self.known.max(purged_index))
-        } else {
-            0
-        };
-        self.status.lag = self.waiting_since.map_or(Duration::ZERO, |since| since.elapsed());
+        self.status.refresh(&self.raft);
         metrics::gauge!("muster_backup_archived_index").set(self.known as f64);
         metrics::gauge!("muster_backup_archive_lag_entries").set(self.status.lag_entries as f64);
         metrics::gauge!("muster_backup_archive_lag_seconds").set(self.status.lag.as_secs_f64());

@@ -10,7 +10,7 @@ use object_store::ObjectMeta;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::CancellationToken;
 
 use crate::archive::{ArchiveStatus, Archiver};
 use crate::catalog::manifest;
@@ -35,6 +35,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 const MERGE_INTERVAL: Duration = Duration::from_mins(10);
 /// How long a request for the backup status waits for the object store.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a stopping node tries to archive the rest of its log.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The cluster's newest backup, whichever node created it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,7 +82,13 @@ pub struct Backups(Arc<Inner>);
 
 struct Inner {
     shared: Arc<Shared>,
-    _stop: DropGuard,
+    stop: CancellationToken,
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        self.stop.cancel();
+    }
 }
 
 struct Shared {
@@ -146,21 +154,17 @@ impl Backups {
         let stop = CancellationToken::new();
         if shared.options.archive {
             let merger = Merger {
-                repository: repository.clone(),
-                key: key.clone(),
-                trust: trust.clone(),
+                repository,
+                key,
+                trust,
                 node: raft.node(),
                 from: 0,
             };
             tokio::spawn(merge(shared.clone(), merger, stop.clone()));
-            let archiver = Archiver::new(repository, key, trust, raft, shared.options.archive_bytes);
-            tokio::spawn(archive(shared.clone(), archiver, stop.clone()));
+            tokio::spawn(archive(shared.clone(), stop.clone()));
         }
         tokio::spawn(run_schedule(shared.clone(), stop.clone()));
-        Self(Arc::new(Inner {
-            shared,
-            _stop: stop.drop_guard(),
-        }))
+        Self(Arc::new(Inner { shared, stop }))
     }
 
     /// Creates a backup of this node's applied state. Fails if this node is already creating one.
@@ -175,7 +179,27 @@ impl Backups {
 
     /// Returns the status of backups, as last seen by this node.
     pub fn status(&self) -> BackupStatus {
-        self.0.shared.status.lock().clone()
+        let mut status = self.0.shared.status.lock().clone();
+        if let Some(archive) = &mut status.archive {
+            archive.refresh(&self.0.shared.raft);
+        }
+        status
+    }
+
+    /// Stops the service and archives the rest of the log. Call this after Raft has stopped, while its store is still open.
+    pub async fn finish(&self, was_leader: bool) {
+        self.0.stop.cancel();
+        if !self.0.shared.options.archive {
+            return;
+        }
+        let timed_out = Error::TimedOut {
+            doing: "archiving the log".to_owned(),
+            seconds: FINISH_TIMEOUT.as_secs(),
+        };
+        let uploaded = tokio::time::timeout(FINISH_TIMEOUT, self.0.shared.archiver().final_round(was_leader)).await;
+        if let Err(error) = uploaded.unwrap_or(Err(timed_out)) {
+            tracing::warn!(%error, "could not archive the end of the log; a restore may lack the latest changes");
+        }
     }
 
     /// Returns the backup status after looking up the newest backup in the object store. If the store does not respond
@@ -196,6 +220,16 @@ impl Backups {
 }
 
 impl Shared {
+    fn archiver(&self) -> Archiver {
+        Archiver::new(
+            self.repository().clone(),
+            self.creator.key.clone(),
+            self.trust.clone(),
+            self.raft.clone(),
+            self.options.archive_bytes,
+        )
+    }
+
     fn repository(&self) -> &Repository {
         &self.creator.repository
     }
@@ -293,7 +327,8 @@ impl Shared {
     }
 }
 
-async fn archive(shared: Arc<Shared>, mut archiver: Archiver, stop: CancellationToken) {
+async fn archive(shared: Arc<Shared>, stop: CancellationToken) {
+    let mut archiver = shared.archiver();
     let mut tick = tokio::time::interval(shared.options.archive_interval);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut followed: Option<Instant> = None;
@@ -310,9 +345,7 @@ async fn archive(shared: Arc<Shared>, mut archiver: Archiver, stop: Cancellation
                     Err(error) => tracing::warn!(%error, "could not archive the log; retrying"),
                 }
             } else {
-                if archiver.status.active {
-                    archiver.step_down();
-                }
+                archiver.step_down();
                 if followed.is_none_or(|at| at.elapsed() >= FOLLOW_INTERVAL) {
                     followed = Some(Instant::now());
                     if let Err(error) = archiver.follow().await {

@@ -153,6 +153,7 @@ pub struct JoinOptions {
 pub struct RunningNode {
     id: u64,
     node: Node,
+    backups: Option<Backups>,
     stop_api: watch::Sender<bool>,
     api: JoinHandle<Result<(), tonic::transport::Error>>,
     pub(crate) exporter: Exporter,
@@ -257,7 +258,7 @@ pub(crate) async fn start_on(
     };
     let (api, exporter) = muster_api::serve(
         running.clone(),
-        backups,
+        backups.clone(),
         options,
         listeners,
         client_tls(config),
@@ -268,6 +269,7 @@ pub(crate) async fn start_on(
     Ok(RunningNode {
         id: node.id,
         node: running,
+        backups,
         stop_api,
         api,
         exporter,
@@ -339,9 +341,10 @@ impl RunningNode {
     }
 
     /// Shuts down gracefully within a bounded time. Stops the sessions and actors, gives up leadership, and then stops
-    /// the public API, the log and the store.
+    /// the public API, the log, its archive and the store.
     pub async fn stop(mut self) {
         self.node.shutdown().await;
+        let was_leader = self.node.raft().role().borrow().is_leader();
         self.node.raft().relinquish_leadership().await;
         self.stop_api.send_replace(true);
         if tokio::time::timeout(SHUTDOWN_CALLS_TIMEOUT, &mut self.api)
@@ -355,6 +358,9 @@ impl RunningNode {
             self.api.abort();
         }
         self.node.raft().shutdown().await;
+        if let Some(backups) = &self.backups {
+            backups.finish(was_leader).await;
+        }
         info!(node = self.id, "stopped");
     }
 }

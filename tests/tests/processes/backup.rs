@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
+mod archive;
 #[cfg(target_os = "linux")]
 mod memory;
 

@@ -60,7 +60,7 @@ const GAUGES: &[(&str, &str)] = &[
     ),
     (
         "muster_backup_archive_lag_seconds",
-        "Age of the oldest log entry that is not archived yet.",
+        "Upper bound on the age of the oldest log entry that is not archived yet.",
     ),
     (
         "muster_backup_archived_index",
