@@ -446,6 +446,10 @@ async fn make_if_due(
     }
     // The cached time may miss a backup by another node or leader, which only causes an extra backup.
     shared.create(&silent(), stop).await?;
+    // A first backup replaces no other. The segments before it show where a restored cluster began.
+    if known.is_none() {
+        return Ok(Some(Timestamp::now()));
+    }
     let retention = shared.options.retention();
     match prune(shared.repository(), retention, &shared.trust, false).await {
         Ok(pruned) if pruned.backups.is_empty() && pruned.files == 0 => {}

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
 mod archive;
+mod drill;
 #[cfg(target_os = "linux")]
 mod memory;
 

@@ -61,6 +61,17 @@ pub struct Source {
     pub unsigned: bool,
 }
 
+/// The operation for which a cluster is selected, which determines how certain the selection must be.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Accepts the cluster with the newest backup.
+    Verify,
+    /// Requires all of the cluster's backups to be newer than those of the others.
+    Prune,
+    /// Also requires that the other clusters have archived nothing since then.
+    Restore,
+}
+
 impl Source {
     /// Loads the cluster's configuration file. Returns `None` if `--url` gives the backup location and either a
     /// signature option is given too or the file does not exist.
@@ -92,14 +103,12 @@ impl Source {
     }
 
     /// Selects one of the clusters that have backups in `location`. `backup` is the backup that the user named, if any.
-    /// If `or_newest` is set and nothing else identifies a cluster, the cluster that created the newest backup is
-    /// selected.
     pub(super) async fn cluster(
         &self,
         run: &Run,
         location: &Location,
         backup: Option<&str>,
-        or_newest: bool,
+        purpose: Purpose,
     ) -> Result<u128, Error> {
         let found = location.clusters().await?;
         if self.from_cluster.is_some() || found.len() < 2 {
@@ -116,10 +125,13 @@ impl Source {
             (running, "it is running")
         } else {
             let writers = location.writers().await?;
-            let newest = writers.last().filter(|_| or_newest).copied();
+            let newest = writers.last().filter(|_| purpose == Purpose::Verify).copied();
             let Some(writer) = Writer::successor(&writers).or(newest) else {
                 return Err(location.ambiguous_cluster_error(&writers));
             };
+            if purpose == Purpose::Restore {
+                location.check_not_forked(&writer, &writers).await?;
+            }
             (writer.cluster, "it created the latest backup")
         };
         run.output.remark(&format!(

@@ -1,6 +1,7 @@
 //! Creates the data directories of a new cluster from a backup and the log archive.
 
 mod fetch;
+mod fork;
 mod plan;
 pub(crate) mod replay;
 

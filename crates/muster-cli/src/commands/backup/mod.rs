@@ -15,7 +15,7 @@ use self::text::{
     restored_text, status_json, status_text, verified_json, verified_text,
 };
 use crate::commands::Run;
-use crate::commands::offline::{Bar, Source, cluster_id, failed};
+use crate::commands::offline::{Bar, Purpose, Source, cluster_id, failed};
 use crate::exit;
 use crate::failure::Failure;
 use crate::input::global::Format;
@@ -241,7 +241,7 @@ async fn verify(run: &Run, args: &VerifyArgs) -> Result<(), Failure> {
     let named = args.backup.as_deref();
     let cluster = args
         .source
-        .cluster(run, &location, named, true)
+        .cluster(run, &location, named, Purpose::Verify)
         .await
         .map_err(to_failure)?;
     let repository = location.repository(cluster);
@@ -280,7 +280,7 @@ async fn restore(run: &Run, args: &RestoreArgs) -> Result<(), Failure> {
     let named = args.backup.as_deref();
     let from_cluster = args
         .source
-        .cluster(run, &location, named, false)
+        .cluster(run, &location, named, Purpose::Restore)
         .await
         .map_err(to_failure)?;
     let request = RestoreRequest {
@@ -325,7 +325,7 @@ async fn prune(run: &Run, args: &PruneArgs) -> Result<(), Failure> {
     };
     let cluster = args
         .source
-        .cluster(run, &location, None, false)
+        .cluster(run, &location, None, Purpose::Prune)
         .await
         .map_err(to_failure)?;
     let bar = Bar::new(run.output.format);
