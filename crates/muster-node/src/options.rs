@@ -42,6 +42,9 @@ pub struct NodeOptions {
     /// The destinations of alert notifications. The server adds an HTTP worker for each.
     #[serde(rename = "webhook")]
     pub webhooks: Vec<WebhookOptions>,
+    /// Whether the cluster is a read-only copy, which needs no scheduler and no local workers. The server sets it.
+    #[serde(skip)]
+    pub is_read_only: bool,
     /// Where spans are exported. The server sets it from the `[tracing]` table.
     #[serde(skip)]
     pub tracing: Option<TracingOptions>,
@@ -51,6 +54,7 @@ impl Default for NodeOptions {
     fn default() -> Self {
         Self {
             node: 0,
+            is_read_only: false,
             sessions_max: 10_000,
             session_reports_max: 20_000,
             report_batch_max: 2_000,

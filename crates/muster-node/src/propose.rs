@@ -15,7 +15,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) enum RetryOutcome {
     Reply(Reply),
-    /// No reply was received, because Raft has stopped or the deadline has passed.
+    /// No reply was received, because Raft has stopped, the cluster is read-only or the deadline has passed.
     None,
 }
 
@@ -32,7 +32,7 @@ pub(crate) async fn propose_with_retries(context: &Context, command: Command, un
         }
         let wait = match context.consensus.propose(command.clone(), deadline).await {
             Ok(reply) => return RetryOutcome::Reply(reply),
-            Err(ProposeError::Stopped) => return RetryOutcome::None,
+            Err(ProposeError::Stopped | ProposeError::ReadOnly) => return RetryOutcome::None,
             Err(
                 ProposeError::Overloaded { retry_after, .. }
                 | ProposeError::DiskFull { retry_after }

@@ -69,7 +69,9 @@ impl Actor for NodeSupervisor {
             restarts: HashMap::new(),
         };
         for part in Part::ALL {
-            state.start(&myself, part).await?;
+            if !(state.context.options.is_read_only && matches!(part, Part::Scheduler | Part::LocalWorkers)) {
+                state.start(&myself, part).await?;
+            }
         }
         Ok(state)
     }

@@ -48,6 +48,8 @@ mod throttle;
 mod upload;
 mod verify;
 
+pub use muster_raft::is_read_only;
+
 pub use crate::age::{DecryptKey, EncryptKey};
 pub use crate::archive::ArchiveStatus;
 pub use crate::catalog::{Catalog, Listed, Segment};

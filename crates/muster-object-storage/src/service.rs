@@ -105,13 +105,15 @@ struct Shared {
 
 impl Backups {
     /// Starts log archiving and scheduled backups on the current runtime. Returns `None` if no backup URL is
-    /// configured. No request is sent before this returns, so an unreachable object store does not prevent the node
-    /// from starting.
+    /// configured, or if the cluster is read-only. No request is sent before this returns, so an unreachable object
+    /// store does not prevent the node from starting.
     ///
     /// The `sign_key` option must already be resolved to a path that this process can open.
     pub fn start(options: BackupOptions, raft: Raft) -> Result<Option<Self>> {
         options.validate().map_err(Error::Invalid)?;
-        let Some(url) = &options.url else { return Ok(None) };
+        let Some(url) = options.url.as_ref().filter(|_| !raft.is_read_only()) else {
+            return Ok(None);
+        };
         let location = Location::create(url, options.ca.as_deref())?.encrypting_to(options.encrypt_to);
         let key = options.sign_key.as_deref().map(SigningKey::load).transpose()?;
         Ok(Some(Self::start_at(options, location, key, raft)))

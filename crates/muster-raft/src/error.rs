@@ -393,6 +393,9 @@ pub enum ProposeError {
         /// The suggested delay before a retry.
         retry_after: Duration,
     },
+    /// The cluster is a read-only copy, and the command had no effect.
+    #[error("the cluster is a read-only copy")]
+    ReadOnly,
     /// This node is shutting down. Commands that were already sent to Raft or to the leader may still take effect.
     #[error("the node is shutting down")]
     Stopped,

@@ -457,6 +457,11 @@ impl Raft {
         self.0.runtime.spawn(work).await.map_err(|_| ReadError::Stopped)
     }
 
+    /// Returns whether the cluster is a read-only copy, which rejects all commands.
+    pub fn is_read_only(&self) -> bool {
+        self.0.parts.submitter.is_read_only
+    }
+
     /// Returns this node's id.
     pub fn node(&self) -> NodeId {
         self.0.options.node

@@ -34,6 +34,7 @@ mod types;
 pub use crate::blocking::blocking;
 pub use crate::cluster::enrol::enrol;
 pub use crate::cluster::join::{BadToken, JoinToken};
+pub use crate::cluster::read_only::{is_read_only, read_only_id};
 pub use crate::cluster::refill::wait_for_leader;
 pub use crate::cluster::survey::{PeerAnswer, survey};
 pub use crate::environment::WallClock;

@@ -267,7 +267,7 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
     let (calls, received_calls) = mpsc::unbounded_channel();
     let (reads, received_reads) = mpsc::unbounded_channel();
     let (vouches, received_vouches) = mpsc::channel(64);
-    let submitter = Submitter::new(&options, calls.clone());
+    let submitter = Submitter::new(&options, cluster, calls.clone());
     let witnesses = SeenPositions::default();
     let (facts, disk_alarm) = (Facts::new(options.level_max, clock.clone()), DiskAlarm::default());
     facts.set_jobs_memory(memory.own());
@@ -564,7 +564,7 @@ async fn first_command(
             return;
         }
         if leads && state.lock().core.meta().cluster == cluster {
-            if state.lock().core.level() >= SECOND_RELEASE {
+            if state.lock().core.level() >= SECOND_RELEASE || submitter.is_read_only {
                 return;
             }
             if new.members_support(SECOND_RELEASE, &stop).await {

@@ -58,7 +58,10 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
         moved: args.moved,
     };
     let unusable = |source| Error::Backup { node: node.id, source };
-    config.backup.check().map_err(unusable)?;
+    let is_read_only = muster_store::offline::cluster_of(&node.data).is_some_and(muster_raft::is_read_only);
+    if !is_read_only {
+        config.backup.check().map_err(unusable)?;
+    }
     let enrols = config.needs_enrolment(&node, join_options.token.as_ref());
     if !enrols {
         config.certificates = config.read_certificates(&node)?;
@@ -66,7 +69,8 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
     let payloads = open_payloads(&config, node.id)?;
     if args.check {
         config.resolve_names(node.id).await.map_err(invalid)?;
-        if let Some(payloads) = payloads {
+        // The check writes a test object.
+        if let Some(payloads) = payloads.filter(|_| !is_read_only) {
             let unusable = |source| Error::Payloads { node: node.id, source };
             payloads.check().await.map_err(unusable)?;
         }
@@ -230,7 +234,14 @@ pub(crate) async fn start_on(
     let raft = Raft::start(raft_options, store, sink(&hub, node.id)?, peer)
         .await
         .map_err(|source| Error::Raft { node: node.id, source })?;
-    let options = config.node_options(node.id);
+    let mut options = config.node_options(node.id);
+    options.is_read_only = raft.is_read_only();
+    if options.is_read_only {
+        warn!(
+            node = node.id,
+            "this cluster is a read-only copy; it runs no jobs and accepts no changes"
+        );
+    }
     let backups = Backups::start(config.backup.clone(), raft.clone())
         .map_err(|source| Error::Backup { node: node.id, source })?;
     let running = Node::start(options, raft, hub, handlers)

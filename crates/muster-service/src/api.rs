@@ -98,6 +98,15 @@ impl Api {
         self.0.options.payloads.as_ref()
     }
 
+    /// Fails on a read-only copy. Raft rejects its commands, so only effects outside the log need this check.
+    pub(crate) fn require_writable(&self) -> Result<(), Error> {
+        if self.raft().is_read_only() {
+            Err(Error::ReadOnly)
+        } else {
+            Ok(())
+        }
+    }
+
     pub(crate) fn sqs_secret(&self) -> Option<&SqsSecret> {
         self.0.options.sqs_secret.as_ref()
     }

@@ -18,6 +18,11 @@ pub fn adopt_state(data: &Path) -> Result<()> {
     generation::set_current(data, FIRST)
 }
 
+/// Returns the id of the cluster that owns a data directory, if its identity file can be read.
+pub fn cluster_of(data: &Path) -> Option<u128> {
+    Some(crate::identity::load(data).ok()??.cluster)
+}
+
 /// Fails unless the data directory is empty or does not exist.
 pub fn require_empty(data: &Path) -> Result<()> {
     let found = match fs::read_dir(data) {

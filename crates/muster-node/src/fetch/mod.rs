@@ -42,6 +42,9 @@ pub(crate) async fn fetch(
     repeatable: Option<SessionId>,
     until: Instant,
 ) -> Result<Vec<Assignment>, Error> {
+    if context.options.is_read_only {
+        return Err(ProposeError::ReadOnly.into());
+    }
     if !context.has(Feature::LeaseCommands) {
         return by_session::fetch(context, worker, lease_for, until).await;
     }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use muster_core::{LogIndex, NodeId};
 use muster_raft::offline::{INDEX_GAP, NewClusterParams, OfflineState};
-use muster_raft::{MemberConfig, StateFacts};
+use muster_raft::{MemberConfig, StateFacts, is_read_only, read_only_id};
 use muster_store::{Store, StoreOptions, offline};
 
 use crate::catalog::Catalog;
@@ -76,6 +76,8 @@ pub struct RestoreRequest {
     /// The log index at which the new cluster starts, if a restore of its other nodes on another machine has already
     /// chosen it.
     pub begin_index: Option<LogIndex>,
+    /// Whether the new cluster is a read-only copy. An id in `cluster` already determines this.
+    pub read_only: bool,
 }
 
 /// The result of a restore.
@@ -165,8 +167,14 @@ async fn make(
     let mut state = fetch_state(repository, &plan.backup, first, progress).await?;
     let replayed = replay(repository, catalog, plan, &request.trust, &mut state, progress).await?;
     let facts = state.facts().ok_or(Error::Empty)?;
+    let random = crate::new_cluster_id();
+    let new_id = if request.read_only {
+        read_only_id(random)
+    } else {
+        random
+    };
     let beginning = NewClusterParams {
-        cluster: request.cluster.unwrap_or_else(crate::new_cluster_id),
+        cluster: request.cluster.unwrap_or(new_id),
         predecessor: None,
         node: 0,
         members: request.members.clone(),
@@ -237,6 +245,11 @@ fn check(request: &RestoreRequest) -> Result<()> {
             node: node.node,
             reason: error.to_string(),
         })?;
+    }
+    if let Some(cluster) = request.cluster.filter(|id| request.read_only && !is_read_only(*id)) {
+        return invalid(format!(
+            "cluster {cluster:032x} is writable; restore its first node with --read-only too"
+        ));
     }
     if request.cluster == Some(0) {
         return invalid("the id of the new cluster is 0".to_owned());

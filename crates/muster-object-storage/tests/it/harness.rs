@@ -303,6 +303,7 @@ impl Harness {
             members: member().1,
             cluster: None,
             begin_index: None,
+            read_only: false,
         }
     }
 

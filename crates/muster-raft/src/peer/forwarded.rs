@@ -136,7 +136,7 @@ fn reply(id: u64, result: CallResult) -> wire::ProposeReply {
             tracing::error!(%error, "could not encode the replies");
             (Outcome::Unknown, Default::default())
         }
-        Err(ProposeError::NotDone { .. }) => (Outcome::NotLeader, Default::default()),
+        Err(ProposeError::NotDone { .. } | ProposeError::ReadOnly) => (Outcome::NotLeader, Default::default()),
         Err(ProposeError::Overloaded { .. }) => (Outcome::Overloaded, Default::default()),
         Err(ProposeError::DiskFull { .. }) => (Outcome::DiskFull, Default::default()),
         Err(ProposeError::MemoryFull { .. }) => (Outcome::MemoryFull, Default::default()),

@@ -18,6 +18,7 @@ use crate::proposer::{Admission, Call, CallResult, Line, ProposalStatus};
 pub(crate) struct Submitter {
     pub(crate) calls: UnboundedSender<Call>,
     pub(crate) admission: Arc<Admission>,
+    pub(crate) is_read_only: bool,
     commands_max: usize,
     entry_bytes: usize,
     command_bytes_max: usize,
@@ -38,10 +39,11 @@ struct Pending {
 }
 
 impl Submitter {
-    pub(crate) fn new(options: &RaftOptions, calls: UnboundedSender<Call>) -> Self {
+    pub(crate) fn new(options: &RaftOptions, cluster: u128, calls: UnboundedSender<Call>) -> Self {
         Self {
             calls,
             admission: Arc::new(Admission::new(options.waiting_commands_max, options.waiting_bytes_max)),
+            is_read_only: crate::is_read_only(cluster),
             commands_max: options.entry_commands_max,
             entry_bytes: options.entry_bytes,
             command_bytes_max: options.command_bytes_max,
@@ -91,6 +93,9 @@ impl Submitter {
     }
 
     fn admit(&self, commands: Vec<Command>, bytes: usize) -> Result<Admitted, ProposeError> {
+        if self.is_read_only {
+            return Err(ProposeError::ReadOnly);
+        }
         let line = self.admission.line_of(&commands);
         let permit = self.admission.admit(commands.len(), bytes, line).map_err(|full| {
             metrics::counter!("muster_proposals_overloaded_total").increment(1);
@@ -213,7 +218,7 @@ mod tests {
         let mut options = RaftOptions::new(1, Vec::new());
         change(&mut options);
         let (calls, received) = mpsc::unbounded_channel();
-        (Submitter::new(&options, calls), received)
+        (Submitter::new(&options, 1, calls), received)
     }
 
     #[tokio::test(start_paused = true)]

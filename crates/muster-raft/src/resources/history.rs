@@ -50,7 +50,7 @@ impl HistoryWatch {
                 _ = interval.tick() => {}
                 () = stop.cancelled() => return,
             }
-            let leads = matches!(*self.lead.borrow(), CurrentLeader::Me { .. });
+            let leads = !self.submitter.is_read_only && matches!(*self.lead.borrow(), CurrentLeader::Me { .. });
             if leads && self.needs_time_advance().await {
                 // Any log entry advances the state machine's clock. A `Tick` would also fire timeouts before the
                 // scheduler has extended the leases after an outage. After a failure, the next check tries again.

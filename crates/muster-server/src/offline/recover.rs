@@ -159,7 +159,11 @@ async fn recover_in_copy(
         .await;
     }
     let beginning = NewClusterParams {
-        cluster: new_id(),
+        cluster: if muster_raft::is_read_only(recovered.found.cluster) {
+            muster_raft::read_only_id(new_id())
+        } else {
+            new_id()
+        },
         predecessor: Some(recovered.found.cluster),
         node: node.id,
         members: vec![MemberConfig {

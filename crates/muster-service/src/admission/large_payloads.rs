@@ -29,6 +29,11 @@ impl Api {
         }
     }
 
+    fn writable_payloads(&self) -> Result<Payloads, Error> {
+        self.require_writable()?;
+        self.payloads().cloned().ok_or_else(store_not_configured)
+    }
+
     /// Uploads the payloads that are destined for the object store and have not been uploaded yet. Rejects each job
     /// whose upload fails.
     pub(crate) async fn store_payloads(
@@ -46,7 +51,7 @@ impl Api {
             return pending;
         }
         let put = |planned: Option<(Blob, Bytes)>| {
-            let payloads = self.payloads().cloned();
+            let payloads = self.writable_payloads();
             async move { store(payloads, planned?, deadline).await.err() }
         };
         let refused = futures::stream::iter(planned)
@@ -60,7 +65,7 @@ impl Api {
     /// Uploads the large payloads of jobs that are accepted atomically. Fails if any upload fails.
     pub(crate) async fn store_all(&self, jobs: &mut [JobSpec], deadline: Instant) -> Result<(), Error> {
         let planned: Vec<_> = jobs.iter_mut().filter_map(take_pending_upload).collect();
-        let puts = futures::stream::iter(planned).map(|planned| store(self.payloads().cloned(), planned, deadline));
+        let puts = futures::stream::iter(planned).map(|planned| store(self.writable_payloads(), planned, deadline));
         puts.buffered(CONCURRENT_UPLOADS).try_collect().await
     }
 
@@ -70,7 +75,7 @@ impl Api {
         let Some(from) = spec.blob().cloned() else {
             return Ok(true);
         };
-        let payloads = self.payloads().ok_or_else(store_not_configured)?;
+        let payloads = self.writable_payloads()?;
         let to = Blob {
             cluster: self.raft().status().cluster,
             job: spec.id,
@@ -108,8 +113,8 @@ fn take_pending_upload(spec: &mut JobSpec) -> Option<(Blob, Bytes)> {
     Some((blob, std::mem::take(&mut spec.payload.data)))
 }
 
-async fn store(payloads: Option<Payloads>, (blob, data): (Blob, Bytes), deadline: Instant) -> Result<(), Error> {
-    let payloads = payloads.ok_or_else(store_not_configured)?;
+async fn store(payloads: Result<Payloads, Error>, (blob, data): (Blob, Bytes), deadline: Instant) -> Result<(), Error> {
+    let payloads = payloads?;
     match timeout_at(deadline, payloads.put(&blob, data)).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => Err(Error::NotDone(format!("could not store the payload: {error}"))),

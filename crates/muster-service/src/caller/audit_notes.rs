@@ -282,7 +282,7 @@ impl Notes {
 }
 
 async fn record(raft: &Raft, notes: Vec<AuditNote>) {
-    if notes.is_empty() || !raft.read(|core| core.has(Feature::AuditLog)) {
+    if notes.is_empty() || raft.is_read_only() || !raft.read(|core| core.has(Feature::AuditLog)) {
         return;
     }
     for notes in notes.chunks(NOTES_MAX) {

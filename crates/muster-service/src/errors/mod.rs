@@ -178,6 +178,7 @@ impl From<ProposeError> for Error {
                 lag_max,
                 retry_after,
             },
+            ProposeError::ReadOnly => Self::ReadOnly,
             // Commands that were already submitted may still take effect.
             ProposeError::Stopped => Self::Unknown("the node is shutting down".to_owned()),
         }

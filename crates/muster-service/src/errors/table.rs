@@ -370,6 +370,9 @@ errors! {
     StorageFailed "STORAGE_FAILED" DataLoss {
         Storage(cause: String) => ("reading stored jobs failed: {cause}");
     }
+    ReadOnly "READ_ONLY" FailedPrecondition {
+        ReadOnly => ("not done: this cluster is a read-only copy; to run jobs or make changes, restore the backup without --read-only");
+    }
     BackupsNotConfigured "BACKUPS_NOT_CONFIGURED" FailedPrecondition {
         @[Backup(muster_object_storage::Error::NotConfigured)];
     }

@@ -21,6 +21,9 @@ use crate::api::{Api, WeakApi};
 /// Starts the background tasks that work only while this node is the leader: bulk redrives, alerts, history quotas and
 /// the payload sweep. They end when the node stops.
 pub(crate) fn start(api: &Api) {
+    if api.raft().is_read_only() {
+        return;
+    }
     let sweep = api.payloads().map(|_| run::<PayloadSweep>(api.downgrade()));
     let redrives = run::<Redrives>(api.downgrade());
     let alerts = run::<AlertEvaluation>(api.downgrade());

@@ -31,6 +31,7 @@ impl Api {
         _: v1::CreateBackupRequest,
     ) -> Result<ResponseStream<v1::CreateBackupResponse>, Error> {
         let caller = self.caller(context)?;
+        self.require_writable()?;
         let permit = self.waits().enter(&caller.tenant)?;
         let backups = self
             .backups()

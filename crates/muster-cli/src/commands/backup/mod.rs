@@ -107,6 +107,9 @@ pub struct RestoreArgs {
     /// Restore up to this timestamp (RFC 3339) or log index [default: the end of the archive]
     #[arg(long, value_name = "INSTANT|INDEX", value_parser = at)]
     at: Option<At>,
+    /// Create a copy for a drill, which serves reads but runs no jobs and writes nothing to object storage
+    #[arg(long)]
+    read_only: bool,
     /// The cluster id that the restore on the first machine printed; required on the other machines
     #[arg(long, value_name = "ID", value_parser = cluster_id, requires_all = ["begin_index", "at"])]
     cluster_id: Option<u128>,
@@ -293,6 +296,7 @@ async fn restore(run: &Run, args: &RestoreArgs) -> Result<(), Failure> {
         members: muster_server::members(&config),
         cluster: args.cluster_id,
         begin_index: args.begin_index,
+        read_only: args.read_only,
     };
     let bar = Bar::new(run.output.format);
     bar.show(LISTING, 0, 0);

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use muster_client::{BackupInfo, BackupStatus};
-use muster_object_storage::{Catalog, Listed, Pruned, Restored, Verified};
+use muster_object_storage::{Catalog, Listed, Pruned, Restored, Verified, is_read_only};
 use serde_json::{Value, json};
 
 use crate::commands::offline::ConfigFile;
@@ -82,7 +82,7 @@ pub(super) fn status_json(status: &BackupStatus) -> Value {
 pub(super) fn status_text(status: &BackupStatus) -> String {
     let Some(location) = &status.location else {
         return format!(
-            "node {}: backups are not configured; cluster.toml has no [backup] url",
+            "node {}: backups are not configured; cluster.toml has no [backup] url, or this is a read-only copy",
             status.node_id
         );
     };
@@ -281,7 +281,7 @@ pub(super) fn restored_text(restored: &Restored, config: &ConfigFile, rest: &[u6
     use std::fmt::Write;
     let jobs = &restored.jobs;
     let mut text = format!(
-        "restored from backup {} of cluster {:032x} and {} entries of archived log\n  state     as of {}, log index {}, hash {:016x}\n  live jobs {} scheduled, {} blocked, {} available, {} running (will run again), {} retrying\n  missing   {}\n  cluster   {:032x} (new), starting at log index {}\n",
+        "restored from backup {} of cluster {:032x} and {} entries of archived log\n  state     as of {}, log index {}, hash {:016x}\n  live jobs {} scheduled, {} blocked, {} available, {} running (now waiting again), {} retrying\n  missing   {}\n  cluster   {:032x} ({}), starting at log index {}\n",
         restored.backup.id,
         restored.from_cluster,
         human::count(restored.replayed),
@@ -295,6 +295,11 @@ pub(super) fn restored_text(restored: &Restored, config: &ConfigFile, rest: &[u6
         human::count(jobs.retrying),
         restored.missing(),
         restored.cluster,
+        if is_read_only(restored.cluster) {
+            "new, read-only"
+        } else {
+            "new"
+        },
         restored.begin_index,
     );
     let file = config.config.display();

@@ -76,7 +76,7 @@ pub(crate) fn levels(info: &UpgradeInfo) -> Vec<Vec<String>> {
 /// Formats the lines that `cluster status` prints above the member table.
 pub(crate) fn status(status: &ClusterStatus, usage: Option<&BacklogUsage>) -> String {
     let mut lines = vec![
-        ("cluster", status.cluster_id.clone()),
+        ("cluster", cluster_text(&status.cluster_id)),
         ("leader", leader(status)),
         ("next step", recovery_advice(status)),
         (
@@ -138,6 +138,14 @@ pub(crate) fn status(status: &ClusterStatus, usage: Option<&BacklogUsage>) -> St
         let _ = writeln!(text, "{name:<12}{value}");
     }
     text
+}
+
+fn cluster_text(id: &str) -> String {
+    if u128::from_str_radix(id, 16).is_ok_and(muster_object_storage::is_read_only) {
+        format!("{id} (read-only copy)")
+    } else {
+        id.to_owned()
+    }
 }
 
 /// Returns recovery advice if a majority of the voters is unreachable, and otherwise an empty string.
