@@ -84,6 +84,9 @@ fn options(name: &str, cache: &Cache) -> Result<Options> {
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
     table.set_format_version(5);
+    if [HISTORY, IDS, KEYS].contains(&name) {
+        partition_index_and_filter(&mut table);
+    }
     if name == HISTORY {
         table.set_block_size(HISTORY_BLOCK_BYTES);
     }
@@ -96,6 +99,13 @@ fn options(name: &str, cache: &Cache) -> Result<Options> {
     // Compactions rewrite whole files and backups upload whole files, so small files keep both proportional to the changes.
     options.set_target_file_size_base(8 << 20);
     Ok(options)
+}
+
+/// The indexes and filters of a large history or backlog exceed the cache, so a miss must read only a small part of one.
+fn partition_index_and_filter(table: &mut BlockBasedOptions) {
+    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    table.set_partition_filters(true);
+    table.set_pin_top_level_index_and_filter(true);
 }
 
 fn limit_history_rewrites(options: &mut Options) {
@@ -130,11 +140,8 @@ pub(super) fn cold_options(family: ColdFamily, cache: &Cache) -> Result<Options>
     table.set_block_cache(cache);
     table.set_cache_index_and_filter_blocks(true);
     table.set_format_version(5);
-    // The indexes and filters of a large backlog exceed the cache, so a miss must read only a small part of one.
-    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
-    table.set_pin_top_level_index_and_filter(true);
     table.set_bloom_filter(10.0, false);
-    table.set_partition_filters(true);
+    partition_index_and_filter(&mut table);
     options.set_memtable_whole_key_filtering(true);
     options.set_memtable_prefix_bloom_ratio(0.02);
     if family == ColdFamily::Records {
@@ -155,4 +162,36 @@ pub(super) fn cold_options(family: ColdFamily, cache: &Cache) -> Result<Options>
     // the rest. Compacting every file with many deletions at once would rewrite the base level after each flush.
     options.set_ttl(COLD_COMPACTION_AGE_SECONDS);
     Ok(options)
+}
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+
+    use super::*;
+
+    #[test]
+    fn miss_reads_little_of_a_filter_that_exceeds_the_cache() {
+        for family in [HISTORY, IDS, KEYS] {
+            let dir = tempfile::tempdir().unwrap();
+            let mut options = options(family, &Cache::new_lru_cache(16 << 10)).unwrap();
+            options.create_if_missing(true);
+            let db = rocksdb::DB::open(&options, dir.path()).unwrap();
+            let mut batch = rocksdb::WriteBatch::default();
+            for key in 0..50_000_u128 {
+                batch.put((2 * key).to_be_bytes(), []);
+            }
+            db.write(batch).unwrap();
+            // The filters of a flushed file stay in memory until a compaction rewrites it.
+            let mut rewrite = rocksdb::CompactOptions::default();
+            rewrite.set_bottommost_level_compaction(rocksdb::BottommostLevelCompaction::Force);
+            db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &rewrite);
+            set_perf_stats(PerfStatsLevel::EnableCount);
+            let mut reads = PerfContext::default();
+            reads.reset();
+            assert_eq!(db.get(50_001_u128.to_be_bytes()).unwrap(), None);
+            let bytes = reads.metric(PerfMetric::BlockReadByte);
+            assert!((1..16 << 10).contains(&bytes), "{family}: {bytes} bytes");
+        }
+    }
 }
