@@ -23,6 +23,8 @@ pub(crate) fn options(files_max: usize) -> Result<Options> {
     let mut options = prepared.map_err(Error::database("preparing options"))?;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     options.set_max_background_jobs((cores / 2).clamp(2, 8) as i32);
+    // By default the manifest grows to 1 GiB, and every snapshot and backup contains a copy.
+    options.set_max_manifest_file_size(16 << 20);
     options.set_max_open_files(i32::try_from(files_max).unwrap_or(i32::MAX));
     Ok(options)
 }
