@@ -73,9 +73,32 @@ impl MemoryPlan {
         (self.resident_max() / 2).clamp(16 * MIB, 1_024 * MIB)
     }
 
-    /// Checks that a configured memory limit is large enough. The default of half the machine's memory is not checked.
+    /// Returns the memory that a node needs for its buffers and the minimum of live jobs.
+    fn least(&self) -> u64 {
+        self.fixed + JOBS_MIN * 100 / JOBS_PERCENT
+    }
+
+    /// Returns a warning if the limit cannot protect the process on a machine with this much memory.
+    pub(crate) fn warning(&self, machine: u64) -> Option<String> {
+        let [limit, least, available] = [self.limit, self.least(), machine].map(|bytes| bytes / MIB);
+        if self.limit > machine {
+            Some(format!(
+                "memory_limit is {limit} MiB, but this machine or its control group has only {available} MiB; lower the \
+                 limit, or the system may kill the node under load"
+            ))
+        } else if self.validate().is_err() {
+            Some(format!(
+                "memory_limit defaults to {limit} MiB, half of the memory of this machine or its control group, but a node \
+                 needs {least} MiB and may use that much; provide more memory, or set memory_limit in [raft]"
+            ))
+        } else {
+            None
+        }
+    }
+
+    /// Checks that a configured memory limit is large enough. The default only causes a warning.
     pub(crate) fn validate(&self) -> Result<(), String> {
-        let least = self.fixed + JOBS_MIN * 100 / JOBS_PERCENT;
+        let least = self.least();
         if self.limit == 0 || self.limit >= least {
             return Ok(());
         }
@@ -117,16 +140,17 @@ fn cgroup_limit_files(cgroups: &str) -> Vec<PathBuf> {
     let of_line = |line: &str| {
         let (_, line) = line.split_once(':')?;
         let (controllers, group) = line.split_once(":/")?;
-        let (root, file) = match controllers {
-            "" => ("/sys/fs/cgroup", "memory.max"),
-            "memory" => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+        let (root, files): (_, &[&str]) = match controllers {
+            // The kernel throttles a process above `memory.high`, and kills it above `memory.max`.
+            "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"]),
+            "memory" => ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"]),
             _ => return None,
         };
         // Inside a container, the outer groups are not visible, and the container's own group is the root.
         let groups = Path::new(group).ancestors();
         Some(
             groups
-                .map(|group| Path::new(root).join(group).join(file))
+                .flat_map(|group| files.iter().map(move |file| Path::new(root).join(group).join(file)))
                 .collect::<Vec<_>>(),
         )
     };
@@ -164,6 +188,14 @@ mod tests {
     }
 
     #[test]
+    fn limit_above_machine_or_below_minimum_causes_warning() {
+        let warning = |mib| MemoryPlan::new(Some(mib * MIB), LOG_AND_CACHE).warning(512 * MIB);
+        assert_eq!([0, 420, 512].map(warning), [None, None, None]);
+        assert!(warning(513).unwrap().contains("has only 512 MiB"));
+        assert!(warning(256).unwrap().contains("needs 420 MiB"));
+    }
+
+    #[test]
     fn zero_is_unlimited_and_default_is_half_of_machine() {
         let plan = MemoryPlan::new(Some(0), LOG_AND_CACHE);
         assert_eq!((plan.jobs, plan.waiting), (0, 128 * MIB));
@@ -182,8 +214,11 @@ mod tests {
             paths("0::/system.slice/muster.service\n"),
             [
                 "/sys/fs/cgroup/system.slice/muster.service/memory.max",
+                "/sys/fs/cgroup/system.slice/muster.service/memory.high",
                 "/sys/fs/cgroup/system.slice/memory.max",
-                "/sys/fs/cgroup/memory.max"
+                "/sys/fs/cgroup/system.slice/memory.high",
+                "/sys/fs/cgroup/memory.max",
+                "/sys/fs/cgroup/memory.high"
             ]
         );
         assert_eq!(
@@ -192,7 +227,8 @@ mod tests {
                 "/sys/fs/cgroup/memory/docker/ab/memory.limit_in_bytes",
                 "/sys/fs/cgroup/memory/docker/memory.limit_in_bytes",
                 "/sys/fs/cgroup/memory/memory.limit_in_bytes",
-                "/sys/fs/cgroup/memory.max"
+                "/sys/fs/cgroup/memory.max",
+                "/sys/fs/cgroup/memory.high"
             ],
             "of both versions"
         );

@@ -82,14 +82,14 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
             config.memory(),
             config.files()
         ));
+        if let Some(warning) = memory_warning(&config) {
+            muster_print::remark(format_args!("warning: {warning}"));
+        }
         return Ok(());
     }
     let logs = logs::start(args.log_format, "info,openraft=error");
-    if config.raft.memory_limit.is_none() && memory::machine_memory().is_none() {
-        warn!(
-            memory_limit = config.memory().limit,
-            "the size of this machine's memory is unknown, so a fixed limit applies; set memory_limit in [raft]"
-        );
+    if let Some(warning) = memory_warning(&config) {
+        warn!("{warning}");
     }
     let mut stop = std::pin::pin!(stop_signal());
     tokio::spawn(config.clone().report_unresolved_names(node.id));
@@ -135,6 +135,20 @@ async fn serve(args: ServerArgs) -> Result<(), Error> {
             Err(error)
         }
         () = certificates::keep_renewed(&config, &node, running.node().raft()) => Ok(()),
+    }
+}
+
+/// Returns a warning if `memory_limit` may not suit this machine.
+fn memory_warning(config: &ServerConfig) -> Option<String> {
+    let plan = config.memory();
+    match memory::machine_memory() {
+        Some(machine) => plan.warning(machine),
+        None => config.raft.memory_limit.is_none().then(|| {
+            format!(
+                "the size of this machine's memory is unknown, so a limit of {} MiB applies; set memory_limit in [raft]",
+                plan.limit >> 20
+            )
+        }),
     }
 }
 
