@@ -47,7 +47,7 @@ use crate::status::gauges::GaugePublisher;
 use crate::status::leadership::{CurrentLeader, watch_leadership};
 use crate::status::level::NewCluster;
 use crate::status::local_clients::LocalClients;
-use crate::status::metrics::CurrentMetrics;
+use crate::status::metrics::{CurrentMetrics, watch_server};
 use crate::status::role::Role;
 use crate::storage::{AppliedState, BusyTime, CheckpointWriter, LogAdapter, Machine, MachineParts, Watches};
 use crate::time::clock::ReplicatedClock;
@@ -273,6 +273,7 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
     facts.set_jobs_memory(memory.own());
     let parts = membership::Parts {
         options: options.clone(),
+        server: watch_server(&raft),
         raft: raft.clone(),
         store: store.clone(),
         state: state.clone(),
@@ -287,7 +288,12 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
         stage: Arc::new(watch::Sender::new(None)),
     };
     membership::spawn(&parts, &stop);
-    tokio::spawn(send_heartbeats(raft.clone(), options.heartbeat, stop.clone()));
+    tokio::spawn(send_heartbeats(
+        raft.clone(),
+        parts.server.clone(),
+        options.heartbeat,
+        stop.clone(),
+    ));
     let clients = LocalClients::new(sink.clone());
     let running = Running {
         cluster,
@@ -363,7 +369,14 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
         stop.clone(),
     ));
     let node = options.node;
-    let lead_task = watch_leadership(node, raft.clone(), applied_lead.subscribe(), lead, role, stop.clone());
+    let lead_task = watch_leadership(
+        node,
+        handle.membership.server.clone(),
+        applied_lead.subscribe(),
+        lead,
+        role,
+        stop.clone(),
+    );
     let (stopped, watched) = (stop.clone(), raft.clone());
     tokio::spawn(async move {
         lead_task.await;

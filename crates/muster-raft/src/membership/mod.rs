@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use muster_core::NodeId;
 use muster_store::Store;
-use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -31,7 +30,7 @@ use crate::peer::Channels;
 use crate::proposer::Submitter;
 use crate::status::contact::Contact;
 use crate::status::leadership::CurrentLeader;
-use crate::status::metrics::CurrentMetrics;
+use crate::status::metrics::{CurrentMetrics, ServerWatch};
 use crate::status::role::Role;
 use crate::storage::AppliedState;
 use crate::types::{Address, OpenRaft, StoredMembership};
@@ -79,6 +78,7 @@ impl From<&StoredMembership> for Membership {
 pub(crate) struct Parts {
     pub(crate) options: RaftOptions,
     pub(crate) raft: OpenRaft,
+    pub(crate) server: ServerWatch,
     pub(crate) store: Store,
     pub(crate) state: Arc<Mutex<AppliedState>>,
     pub(crate) channels: Channels,
@@ -103,7 +103,7 @@ pub(crate) fn spawn(parts: &Parts, stop: &CancellationToken) {
 
 /// Passes the members' addresses to the peer channels and saves them to disk whenever the membership changes.
 async fn follow(parts: Parts, stop: CancellationToken) {
-    let mut server = parts.raft.server_metrics();
+    let mut server = parts.server.clone();
     loop {
         let members = addresses(&server.borrow_and_update().membership_config);
         parts.channels.set_members(members.clone());

@@ -69,11 +69,12 @@ pub(super) fn spawn_watchers(
         facts: facts.clone(),
     };
     tokio::spawn(agreement.run(fatal.clone(), stop.clone()));
-    tokio::spawn(
-        facts
-            .clone()
-            .exchange(options.node, raft.clone(), channels.clone(), stop.clone()),
-    );
+    tokio::spawn(facts.clone().exchange(
+        options.node,
+        handle.membership.server.clone(),
+        channels.clone(),
+        stop.clone(),
+    ));
     let clocks = ClockWatch {
         parts: handle.membership.clone(),
         clock: handle.clock.clone(),

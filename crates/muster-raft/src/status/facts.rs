@@ -8,16 +8,15 @@ use std::time::Duration;
 use muster_core::NodeId;
 use muster_proto::peer as wire;
 use muster_store::{Space, SpaceLevel};
-use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Request;
 
 use crate::peer::{Channels, Lane};
+use crate::status::metrics::ServerWatch;
 use crate::time::clock::ReplicatedClock;
 use crate::time::housekeeping;
-use crate::types::OpenRaft;
 
 /// The interval between status messages to each peer.
 pub(crate) const EVERY: Duration = Duration::from_millis(500);
@@ -133,9 +132,14 @@ impl Facts {
     }
 
     /// Exchanges status messages with all members until `stop` is cancelled.
-    pub(crate) async fn exchange(self, node: NodeId, raft: OpenRaft, channels: Channels, stop: CancellationToken) {
+    pub(crate) async fn exchange(
+        self,
+        node: NodeId,
+        mut server: ServerWatch,
+        channels: Channels,
+        stop: CancellationToken,
+    ) {
         let mut tick = housekeeping::every(EVERY);
-        let mut server = raft.server_metrics();
         loop {
             let members = server.borrow_and_update().membership_config.clone();
             self.0.clock.set_voters(members.membership().get_joint_config());

@@ -2,12 +2,12 @@
 
 use muster_core::NodeId;
 use openraft::ServerState;
-use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::status::metrics::ServerWatch;
 use crate::status::role::Role;
-use crate::types::{LeaderId, OpenRaft};
+use crate::types::LeaderId;
 
 /// The current leader, to which commands are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,13 +35,12 @@ pub(crate) enum CurrentLeader {
 /// entry. An elected node becomes `Role::Leader` only after it has applied an entry of its own term.
 pub(crate) async fn watch_leadership(
     node: NodeId,
-    raft: OpenRaft,
+    mut server: ServerWatch,
     mut applied: watch::Receiver<Option<LeaderId>>,
     lead: watch::Sender<CurrentLeader>,
     role: watch::Sender<Role>,
     stop: CancellationToken,
 ) {
-    let mut server = raft.server_metrics();
     loop {
         let (state, term, leader, own) = {
             let metrics = server.borrow_and_update();

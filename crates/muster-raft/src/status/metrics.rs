@@ -10,6 +10,7 @@ use std::time::Duration;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::{RaftMetrics, RaftServerMetrics};
+use tokio::sync::watch;
 
 use crate::types::{OpenRaft, TypeConfig};
 
@@ -29,6 +30,23 @@ impl CurrentMetrics for OpenRaft {
     fn current_server_metrics(&self) -> RaftServerMetrics<TypeConfig> {
         self.server_metrics().borrow_watched().clone()
     }
+}
+
+/// Follows this node's role, its vote and the membership. The channel closes when Raft has stopped.
+pub(crate) type ServerWatch = watch::Receiver<RaftServerMetrics<TypeConfig>>;
+
+/// Republishes the server metrics without the time of the last contact, which changes with every message of the leader.
+pub(crate) fn watch_server(raft: &OpenRaft) -> ServerWatch {
+    let mut source = raft.server_metrics();
+    let (sender, receiver) = watch::channel(raft.current_server_metrics());
+    tokio::spawn(async move {
+        while source.changed().await.is_ok() {
+            let mut new = source.borrow_and_update().clone();
+            new.last_leader_contact = None;
+            sender.send_if_modified(|known| std::mem::replace(known, new) != *known);
+        }
+    });
+    receiver
 }
 
 /// Returns the time since a majority last acknowledged this leader, or `None` if this node is not the leader or is the

@@ -6,15 +6,14 @@
 use std::time::Duration;
 
 use openraft::ServerState;
-use openraft::async_runtime::WatchReceiver;
 use tokio_util::sync::CancellationToken;
 
+use crate::status::metrics::ServerWatch;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
 /// Sends heartbeats at this interval whenever this node is the leader, until `stop` is cancelled.
-pub(crate) async fn send_heartbeats(raft: OpenRaft, every: Duration, stop: CancellationToken) {
-    let mut server = raft.server_metrics();
+pub(crate) async fn send_heartbeats(raft: OpenRaft, mut server: ServerWatch, every: Duration, stop: CancellationToken) {
     let mut due = housekeeping::every(every);
     loop {
         let leads = server.borrow_and_update().state == ServerState::Leader;
