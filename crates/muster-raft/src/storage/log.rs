@@ -14,10 +14,12 @@ use openraft::{OptionalSend, RaftLogReader};
 
 use crate::blocking::blocking;
 use crate::convert;
-use crate::types::{Entry, LogId, TypeConfig, Vote};
+use crate::types::{CommandBytes, Entry, LogId, Payload, TypeConfig, Vote};
 
 /// The number of bytes of entries to read at a time, for one message to a peer or one step of a replay.
 const READ_BYTES: usize = 2 << 20;
+/// The largest entry that may wait in memory until it is applied. openraft reads about a thousand entries ahead.
+const READ_AHEAD_ENTRY_BYTES: usize = 16 << 10;
 
 /// Adapts the store's log to openraft's traits. Cheap to clone.
 #[derive(Clone)]
@@ -54,6 +56,24 @@ impl LogAdapter {
     }
 }
 
+/// Reads the commands of a committed entry, if `entries_stream` has omitted them. An encoded batch is never empty.
+pub(super) fn load_commands(store: &Store, entry: &mut Entry) -> io::Result<()> {
+    if let Payload::Normal(commands) = &mut entry.payload
+        && commands.0.is_empty()
+    {
+        let index = entry.log_id.index;
+        let stored = store
+            .log()
+            .read(index, index + 1, READ_BYTES)
+            .map_err(io::Error::other)?
+            .pop();
+        commands.0 = stored
+            .ok_or_else(|| io::Error::other(format!("could not read log entry {index}")))?
+            .data;
+    }
+    Ok(())
+}
+
 fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let from = match range.start_bound() {
         Bound::Included(from) => *from,
@@ -85,19 +105,23 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
         self.read(start, end, READ_BYTES)
     }
 
-    /// Reads the entries in chunks, because the range to apply after a restart may not fit in memory.
+    /// Reads the entries to apply. openraft collects the whole range, which may not fit in memory. Large entries and those
+    /// after the first chunk therefore omit their commands, and [`load_commands`] reads them again when they are applied.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let (from, to) = bounds(&range);
+        let (first, to) = bounds(&range);
         let reader = self.clone();
-        let steps = futures::stream::try_unfold((reader, from), move |(reader, from)| async move {
+        let steps = futures::stream::try_unfold((reader, first), move |(reader, from)| async move {
             if from >= to {
                 return Ok::<_, io::Error>(None);
             }
+            if from > first {
+                tokio::task::yield_now().await;
+            }
             failpoint!("apply.read.before", io::Error::from);
-            let entries = reader.read(from, to, READ_BYTES)?;
+            let mut entries = reader.read(from, to, READ_BYTES)?;
             if entries.is_empty() {
                 let last = reader.store.log().bounds().last.map(|last| last.index);
                 return if last < Some(from) {
@@ -105,6 +129,13 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
                 } else {
                     Err(io::Error::other(format!("could not read log entry {from}")))
                 };
+            }
+            for entry in &mut entries {
+                if let Payload::Normal(commands) = &mut entry.payload
+                    && (from > first || commands.0.len() > READ_AHEAD_ENTRY_BYTES)
+                {
+                    *commands = CommandBytes::default();
+                }
             }
             let next = from + entries.len() as u64;
             Ok(Some((
@@ -183,5 +214,45 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
             .map_err(io::Error::other);
         failpoint!("raft.purge.after", io::Error::from);
         purged
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::TryStreamExt;
+    use muster_store::{EntryKind, LogPosition, StoreOptions};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn long_range_to_apply_holds_one_chunk_and_loses_no_command() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(StoreOptions::new(dir.path())).unwrap();
+        let entry = |index| LogEntry {
+            position: LogPosition {
+                term: 1,
+                node: 1,
+                index,
+            },
+            kind: EntryKind::Commands,
+            data: vec![index as u8; 1 + index as usize % 4 * 8_000].into(),
+        };
+        store.log().append((0..1_000).map(entry).collect(), Box::new(drop));
+        let mut log = LogAdapter::new(store.clone());
+        let read: Vec<Entry> = log.entries_stream(0..1_000).await.try_collect().await.unwrap();
+        let held: usize = read
+            .iter()
+            .map(|entry| convert::entry_to_store(entry.clone()).data.len())
+            .sum();
+        assert!(
+            read.len() == 1_000 && held <= READ_BYTES,
+            "{} entries hold {held} bytes",
+            read.len()
+        );
+        for (index, mut read) in (0..).zip(read) {
+            load_commands(&store, &mut read).unwrap();
+            assert!(convert::entry_to_store(read).data == entry(index).data, "{index}");
+        }
+        store.close().unwrap();
     }
 }

@@ -26,6 +26,7 @@ use crate::sink::{AppliedEntry, ApplySink, ObservedEntry};
 use crate::status::agreement::{StateHashes, comparable};
 use crate::storage::busy::BusyTime;
 use crate::storage::checkpoint::CheckpointWriter;
+use crate::storage::log::load_commands;
 use crate::storage::snapshot::{Builder, SnapshotData, StateSnapshot, own};
 use crate::storage::state::{AppliedState, Decoded};
 use crate::time::clock::ReplicatedClock;
@@ -295,7 +296,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
         let mut yielded_at = Instant::now();
-        while let Some((entry, responder)) = entries.try_next().await? {
+        while let Some((mut entry, responder)) = entries.try_next().await? {
+            load_commands(&self.parts.store, &mut entry)?;
             let (index, started) = (entry.log_id.index, Instant::now());
             let data = match &entry.payload {
                 EntryPayload::Normal(data) => data.0.clone(),
