@@ -24,7 +24,7 @@ use openraft::raft::{
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Request, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::blocking::blocking;
 use crate::convert;
@@ -145,16 +145,13 @@ impl Peer {
         }
     }
 
-    fn vote_request(&self, request: VoteRequest<TypeConfig>, option: &RPCOption) -> Request<wire::VoteRequest> {
-        timed(
-            wire::VoteRequest {
-                header: Some(self.channels.header(self.target)),
-                vote: Some(convert::vote_out(request.vote)),
-                last_log: request.last_log_id.map(convert::log_id_out),
-                leadership_transfer: request.leadership_transfer_from.is_some(),
-            },
-            option,
-        )
+    fn vote_request(&self, request: VoteRequest<TypeConfig>) -> wire::VoteRequest {
+        wire::VoteRequest {
+            header: Some(self.channels.header(self.target)),
+            vote: Some(convert::vote_out(request.vote)),
+            last_log: request.last_log_id.map(convert::log_id_out),
+            leadership_transfer: request.leadership_transfer_from.is_some(),
+        }
     }
 }
 
@@ -163,10 +160,13 @@ fn deadline(option: &RPCOption) -> Duration {
     option.soft_ttl().max(DEADLINE_MIN)
 }
 
-fn timed<T>(message: T, option: &RPCOption) -> Request<T> {
-    let mut request = Request::new(message);
-    request.set_timeout(deadline(option));
-    request
+/// Waits for the response to a short request. tonic's own timeout would not include the time to connect.
+async fn timed<T>(
+    call: impl Future<Output = Result<Response<T>, Status>>,
+    option: &RPCOption,
+) -> Result<Response<T>, Status> {
+    let response = tokio::time::timeout(deadline(option), call).await;
+    response.unwrap_or_else(|_| Err(Status::deadline_exceeded("the peer did not respond in time")))
 }
 
 fn unreachable<E: std::error::Error + 'static>(error: &E) -> RpcError {
@@ -247,7 +247,7 @@ impl NetVote<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         failpoint!("peer.vote.before_send", refused);
-        let reply = self.client(Lane::Control)?.vote(self.vote_request(rpc, &option)).await;
+        let reply = timed(self.client(Lane::Control)?.vote(self.vote_request(rpc)), &option).await;
         failpoint!("peer.vote.after_answer", refused);
         vote_response(reply.map_err(|status| rpc_error(&status))?.into_inner())
     }
@@ -258,10 +258,7 @@ impl NetVote<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         failpoint!("peer.pre_vote.before_send", refused);
-        let reply = self
-            .client(Lane::Control)?
-            .pre_vote(self.vote_request(rpc, &option))
-            .await;
+        let reply = timed(self.client(Lane::Control)?.pre_vote(self.vote_request(rpc)), &option).await;
         vote_response(reply.map_err(|status| rpc_error(&status))?.into_inner())
     }
 }
@@ -279,10 +276,7 @@ impl NetTransferLeader<TypeConfig> for Peer {
             last_log: req.last_log_id().copied().map(convert::log_id_out),
         };
         failpoint!("peer.transfer_leader.before_send", refused);
-        let reply = self
-            .client(Lane::Control)?
-            .transfer_leader(timed(message, &option))
-            .await;
+        let reply = timed(self.client(Lane::Control)?.transfer_leader(message), &option).await;
         failpoint!("peer.transfer_leader.after_answer", refused);
         let reply = reply.map_err(|status| rpc_error(&status))?.into_inner();
         if reply.refused.is_empty() {
@@ -323,9 +317,6 @@ impl NetStreamAppend<TypeConfig> for Peer {
         let client = self.client(self.lane);
         Box::pin(async move {
             let client = client?;
-            // openraft implements its backoff by delaying the first request, so wait for that request before opening
-            // the stream. Otherwise, failed attempts would follow each other without a pause for as long as the peer is
-            // down.
             let Some(first) = requests.next().await else {
                 return Ok(stream::empty().boxed());
             };
@@ -439,6 +430,15 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn unanswered_heartbeat_and_vote_fail_at_the_soft_limit() {
+        check_soft_limit(Duration::ZERO).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn soft_limit_includes_time_to_connect() {
+        check_soft_limit(Duration::from_secs(10)).await;
+    }
+
+    async fn check_soft_limit(connect_time: Duration) {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(StoreOptions::new(dir.path().join("data"))).unwrap();
         let address = Address {
@@ -446,8 +446,9 @@ mod tests {
             ..Address::default()
         };
         // The connection opens, but nothing reads from the other end.
-        let connect = Arc::new(|_, endpoint: &tonic::transport::Endpoint| {
-            muster_net::connect_lazy_with(endpoint, |_| async {
+        let connect = Arc::new(move |_, endpoint: &tonic::transport::Endpoint| {
+            muster_net::connect_lazy_with(endpoint, move |_| async move {
+                tokio::time::sleep(connect_time).await;
                 let (near, far) = tokio::io::duplex(1 << 16);
                 tokio::spawn(async move { (std::future::pending::<()>().await, far) });
                 Ok(near)
@@ -472,6 +473,7 @@ mod tests {
         assert!(peer.stream_append(stream::iter([beat]), option.clone()).await.is_err());
         assert!(allowed.contains(&start.elapsed()), "{:?}", start.elapsed());
 
+        let mut peer = network.peer(3, &address, Lane::Control);
         let start = Instant::now();
         assert!(peer.vote(VoteRequest::new(vote, None), option).await.is_err());
         assert!(allowed.contains(&start.elapsed()), "{:?}", start.elapsed());
