@@ -59,6 +59,7 @@ pub(crate) async fn hand_over(parts: &Parts, to: NodeId) -> HandOver {
     }
     tracing::info!(node = me, to, "transferring leadership");
     let mut lead = parts.lead.clone();
+    let before = *lead.borrow();
     // Allow time for the target to catch up and win an election or, if it fails, for the other nodes to elect a leader.
     let deadline = Instant::now() + parts.options.election_max * 3;
     failpoint!("hand_over.trigger.before");
@@ -66,17 +67,17 @@ pub(crate) async fn hand_over(parts: &Parts, to: NodeId) -> HandOver {
         return HandOver::NotTaken { leader: None };
     }
     failpoint!("hand_over.trigger.after");
-    let taken = lead.wait_for(|lead| matches!(lead, CurrentLeader::Other { .. }));
-    let leader = match tokio::time::timeout_at(deadline, taken).await {
-        Ok(Ok(lead)) => match *lead {
-            CurrentLeader::Other { node, .. } => Some(node),
-            CurrentLeader::Me { .. } | CurrentLeader::Nobody { .. } => None,
-        },
-        _ => match *parts.lead.borrow() {
-            CurrentLeader::Other { node, .. } => Some(node),
-            CurrentLeader::Me { .. } => Some(me),
-            CurrentLeader::Nobody { .. } => None,
-        },
+    // If the transfer fails, this node may win the election itself.
+    let elected = lead.wait_for(|lead| match lead {
+        CurrentLeader::Other { .. } => true,
+        CurrentLeader::Me { .. } => *lead != before,
+        CurrentLeader::Nobody { .. } => false,
+    });
+    drop(tokio::time::timeout_at(deadline, elected).await);
+    let leader = match *lead.borrow() {
+        CurrentLeader::Other { node, .. } => Some(node),
+        CurrentLeader::Me { .. } => Some(me),
+        CurrentLeader::Nobody { .. } => None,
     };
     if leader == Some(to) {
         HandOver::Done
