@@ -244,6 +244,7 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
         alarm.send_replace(Some(error));
     }));
     let log = LogAdapter::new(store.clone());
+    let syncs = log.syncs.clone();
     let config = Arc::new(config(&options, cluster, !store.refilling())?);
     let network = Network {
         channels: channels.clone(),
@@ -297,6 +298,7 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
     let clients = LocalClients::new(sink.clone());
     let running = Running {
         cluster,
+        syncs,
         membership: parts.clone(),
         raft: raft.clone(),
         calls,

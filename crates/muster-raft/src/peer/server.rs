@@ -38,8 +38,8 @@ use crate::status::leadership::CurrentLeader;
 use crate::status::local_clients::LocalClients;
 use crate::status::metrics::CurrentMetrics;
 use crate::status::role::Role;
-use crate::storage::SnapshotData;
 use crate::storage::lock_yielding;
+use crate::storage::{PendingSyncs, SnapshotData};
 use crate::time::clock::ReplicatedClock;
 use crate::types::{OpenRaft, SnapshotMeta, TypeConfig};
 
@@ -62,6 +62,7 @@ pub(crate) struct Running {
     pub(crate) witnesses: SeenPositions,
     pub(crate) facts: Facts,
     pub(crate) clock: Arc<ReplicatedClock>,
+    pub(crate) syncs: PendingSyncs,
 }
 
 /// The gRPC service for other nodes. Cheap to clone. It serves `Hello` and `Bootstrap` from startup, and all other
@@ -399,10 +400,17 @@ impl Peer for PeerServer {
             room: Arc::new(move || store.room()),
         };
         let requests = checked(request.into_inner(), check, refusal.clone());
-        let clients = running.clients.clone();
+        let (clients, syncs) = (running.clients.clone(), running.syncs.clone());
         let replies = running.raft.stream_append(requests).map(move |appended| {
             failpoint!("peer.append.before_answer", stopped);
             append_reply(appended, !clients.are_present())
+        });
+        let replies = replies.then(move |reply| {
+            let syncs = syncs.clone();
+            async move {
+                syncs.wait_while_stalled().await;
+                reply
+            }
         });
         let end = futures::stream::once(async move { refusal.lock().take() });
         let end = end.filter_map(|status| async move { status.map(Err) });

@@ -14,6 +14,7 @@ use openraft::{OptionalSend, RaftLogReader};
 
 use crate::blocking::blocking;
 use crate::convert;
+use crate::storage::PendingSyncs;
 use crate::types::{CommandBytes, Entry, LogId, Payload, TypeConfig, Vote};
 
 /// The number of bytes of entries to read at a time, for one message to a peer or one step of a replay.
@@ -26,12 +27,14 @@ const READ_AHEAD_ENTRY_BYTES: usize = 16 << 10;
 pub(crate) struct LogAdapter {
     store: Store,
     took: Histogram,
+    pub(crate) syncs: PendingSyncs,
 }
 
 impl LogAdapter {
     pub(crate) fn new(store: Store) -> Self {
         Self {
             store,
+            syncs: PendingSyncs::default(),
             took: metrics::histogram!("muster_raft_fsync_seconds"),
         }
     }
@@ -184,10 +187,12 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
     {
         failpoint!("raft.append.before", io::Error::from);
         let entries: Vec<LogEntry> = entries.into_iter().map(convert::entry_to_store).collect();
-        let (begun, took) = (Instant::now(), self.took.clone());
+        let (begun, took, syncs) = (Instant::now(), self.took.clone(), self.syncs.clone());
+        syncs.started(begun);
         let done = move |result: muster_store::Result<()>| {
             took.record(begun.elapsed());
             failpoint!("raft.append.before_completed");
+            syncs.completed();
             callback.io_completed(result.map_err(io::Error::other));
             failpoint!("raft.append.after_completed");
         };

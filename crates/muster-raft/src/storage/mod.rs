@@ -11,6 +11,7 @@ mod state;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod suite;
+mod syncs;
 
 pub(crate) use busy::BusyTime;
 pub(crate) use checkpoint::CheckpointWriter;
@@ -22,3 +23,4 @@ pub(crate) use machine::{Machine, MachineParts, Watches};
 pub(crate) use snapshot::{SnapshotData, StateSnapshot};
 pub use state::StateFacts;
 pub(crate) use state::{AppliedState, Decoded, lock_in_place, lock_yielding};
+pub(crate) use syncs::PendingSyncs;

@@ -1,11 +1,12 @@
-//! Tests status requests on a busy leader.
+//! Tests the status that a leader reports.
 
 use std::sync::mpsc;
 use std::thread;
+use std::time::Duration;
 
 use tokio::runtime::Runtime;
 
-use crate::common::{Cluster, TIMEOUT, enqueue, soon};
+use crate::common::{Cluster, TIMEOUT, enqueue, eventually, soon};
 
 #[test]
 fn progress_requests_do_not_deadlock_a_committing_leader() {
@@ -31,4 +32,32 @@ fn progress_requests_do_not_deadlock_a_committing_leader() {
         done.send(()).unwrap();
     });
     finished.recv_timeout(TIMEOUT * 3).expect("the leader commits all jobs");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stalled_disks_of_majority_count_as_outage() {
+    let mut cluster = Cluster::new(3);
+    // The leader must not change on a busy machine.
+    cluster.change =
+        |options| (options.election_min, options.election_max) = (Duration::from_secs(3), Duration::from_secs(5));
+    cluster.start_all().await;
+    let leader = cluster.raft(cluster.leader().await).clone();
+    enqueue(&leader, 1).await.unwrap();
+    eventually("the cluster is available", || leader.available_since().is_some()).await;
+    let mut stalls = Vec::new();
+    for node in cluster.nodes.values().filter(|node| node.raft.node() != leader.node()) {
+        // The callback blocks the thread that writes the log until its channel closes.
+        let (stall, released) = mpsc::channel::<()>();
+        node.store
+            .log()
+            .append(Vec::new(), Box::new(move |_| released.iter().for_each(drop)));
+        stalls.push(stall);
+    }
+    let (_unknown, ()) = tokio::join!(enqueue(&leader, 2), async {
+        eventually("the outage is detected", || leader.available_since().is_none()).await;
+        drop(stalls);
+    });
+    eventually("the outage ends", || leader.available_since().is_some()).await;
+    drop(leader);
+    cluster.stop_all().await;
 }
