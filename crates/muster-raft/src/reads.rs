@@ -16,7 +16,6 @@ use crate::error::ReadError;
 use crate::peer::{Channels, Lane};
 use crate::status::freshness::Confirmations;
 use crate::status::leadership::CurrentLeader;
-use crate::status::metrics::CurrentMetrics;
 use crate::time::housekeeping;
 use crate::types::OpenRaft;
 
@@ -138,7 +137,7 @@ fn respond(call: ReadCall, result: Result<LogIndex, &str>) {
 async fn attempt(raft: &OpenRaft, channels: &Channels, lead: CurrentLeader, limit: Instant) -> Option<LogIndex> {
     failpoint!("read.confirm.before");
     match lead {
-        CurrentLeader::Me { term } => confirm_as_leader(raft, channels, term).await,
+        CurrentLeader::Me { .. } => confirm_as_leader(raft).await,
         CurrentLeader::Other { node, .. } => {
             let mut client = channels.client(node, None, Lane::Control).ok()?;
             let mut request = Request::new(wire::ReadIndexRequest {
@@ -158,15 +157,10 @@ async fn attempt(raft: &OpenRaft, channels: &Channels, lead: CurrentLeader, limi
     }
 }
 
-async fn confirm_as_leader(raft: &OpenRaft, channels: &Channels, term: u64) -> Option<LogIndex> {
-    let acknowledgements = channels.acknowledgements();
-    let round = acknowledgements.start_round(term);
+async fn confirm_as_leader(raft: &OpenRaft) -> Option<LogIndex> {
     let read = raft.get_read_log_id(ReadPolicy::ReadIndex).await;
     let (read, _applied) = read
         .inspect_err(|error| tracing::debug!(%error, "a linearizable read was not confirmed"))
         .ok()?;
-    let server = raft.current_server_metrics();
-    let voters = server.membership_config.membership().get_joint_config();
-    acknowledgements.wait_for_quorum(round, server.id, voters).await;
     Some(read.index())
 }

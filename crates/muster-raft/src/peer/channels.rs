@@ -13,7 +13,6 @@ use tonic::transport::{Channel, Endpoint};
 use crate::convert;
 use crate::environment::Connect;
 use crate::options::{MemberConfig, RaftOptions};
-use crate::peer::acknowledgements::Acknowledgements;
 use crate::peer::{GROUP, MESSAGE_BYTES_MAX, WINDOW};
 use crate::types::Address;
 
@@ -53,7 +52,6 @@ struct Inner {
     open: Mutex<HashMap<(NodeId, String, Lane), Channel>>,
     /// The members to which a snapshot is being sent, and its size in bytes.
     sending: Mutex<BTreeMap<NodeId, u64>>,
-    acknowledgements: Acknowledgements,
 }
 
 /// A guard that marks a snapshot transfer to a member as in progress until it is dropped.
@@ -98,11 +96,6 @@ impl Channels {
         Self::make(options.node, dial, configured, connect)
     }
 
-    /// Returns the record of the append requests that the other nodes have accepted.
-    pub(crate) fn acknowledgements(&self) -> &Acknowledgements {
-        &self.0.acknowledgements
-    }
-
     /// Creates channels for a caller that is not a running node and sends requests on behalf of node `from`.
     pub(crate) fn outside(from: NodeId, members: &[MemberConfig], connect: Connect) -> Self {
         let members = members.iter().map(|member| (member.id, member.peer.clone()));
@@ -125,7 +118,6 @@ impl Channels {
             noted: OnceLock::new(),
             open: Mutex::default(),
             sending: Mutex::default(),
-            acknowledgements: Acknowledgements::default(),
         }))
     }
 

@@ -1,6 +1,5 @@
 //! Sends Raft messages to peers.
 
-use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +20,6 @@ use openraft::raft::{
     AppendEntriesRequest, AppendError, SnapshotResponse, StreamAppendError, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -215,12 +213,6 @@ fn answered(reply: Result<wire::AppendReply, Status>) -> Result<AppendResult, Rp
     append_result(reply.map_err(|status| rpc_error(&status))?)
 }
 
-/// Returns true if an append response shows that the follower regards the sender as its leader. A log conflict also
-/// shows this.
-fn accepts_leader(result: &AppendResult) -> bool {
-    !matches!(result, Err(AppendError::HigherVote(_)))
-}
-
 fn append_result(reply: wire::AppendReply) -> Result<AppendResult, RpcError> {
     use wire::append_reply::Result as Wire;
     match reply.result {
@@ -320,35 +312,18 @@ impl NetStreamAppend<TypeConfig> for Peer {
             let Some(first) = requests.next().await else {
                 return Ok(stream::empty().boxed());
             };
-            let (follower, acknowledgements) = (self.target, self.channels.acknowledgements().clone());
             // Heartbeats are sent one at a time.
             if self.lane == Lane::Control {
-                let stamp = acknowledgements.stamp(&first);
                 let response = tokio::time::timeout(deadline(&option), self.send_heartbeat(client, first)).await;
                 let result = response.map_err(|elapsed| RPCError::Network(NetworkError::new(&elapsed)))??;
-                if accepts_leader(&result) {
-                    acknowledgements.record(follower, stamp);
-                }
                 return Ok(stream::iter([Ok(result)]).boxed());
             }
             // Entries can take far longer than `option` allows, on a slow link or disk. The stream fails instead when
             // its connection makes no progress.
-            let pacer = Pacer::new(follower, self.followers.clone());
-            // The follower responds once to each request, in order.
-            let in_flight = Arc::new(Mutex::new(VecDeque::new()));
-            let requests = stream::iter([first]).chain(pacer.clone().pace(requests)).inspect({
-                let (in_flight, acknowledgements) = (in_flight.clone(), acknowledgements.clone());
-                move |request| in_flight.lock().push_back(acknowledgements.stamp(request))
-            });
+            let pacer = Pacer::new(self.target, self.followers.clone());
+            let requests = stream::iter([first]).chain(pacer.clone().pace(requests));
             let replies = open(client, requests).await?;
             let results = replies.inspect_ok(move |reply| pacer.on_reply(reply)).map(answered);
-            let results = results.inspect(move |result| {
-                if let Some(stamp) = in_flight.lock().pop_front()
-                    && result.as_ref().is_ok_and(accepts_leader)
-                {
-                    acknowledgements.record(follower, stamp);
-                }
-            });
             Ok(results.boxed())
         })
     }

@@ -3,7 +3,6 @@
 //! Transfers have no overall deadline, because links can be slow and entries and snapshots large. `muster-net` closes a
 //! connection when no data moves, which ends its streams. Only short requests have deadlines.
 
-mod acknowledgements;
 mod attempts;
 mod channels;
 mod client;
