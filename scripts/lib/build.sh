@@ -89,7 +89,8 @@ use_native_libraries() {
 
 RELEASE_0_2=db30a21b
 RELEASE_0_3=87640c0f
-export RELEASE_0_2 RELEASE_0_3
+RELEASE_0_4=b0de5281
+export RELEASE_0_2 RELEASE_0_3 RELEASE_0_4
 
 # release_binary COMMIT: prints the path of that release's binary, which it builds on first use.
 release_binary() {

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tests a rolling upgrade from release 0.2 or 0.3 with real binaries, under load.
+"""Tests a rolling upgrade from an earlier release with real binaries, under load.
 
   PYTHONPATH=tests/harness tests/released/mixed.py OLD NEW
 
@@ -19,7 +19,7 @@ from make import NODES, Cluster
 from muster_harness import HttpError
 
 STACK_TRACE = 'Traceback (most recent call last):\n  File "app.py", line 17, in charge\nValueError: declined'
-# The configuration of the new binary, which evicts every job that it can. Earlier releases reject that setting.
+# The configuration of the new binary, which evicts every job that it can. Releases before 0.4 reject that setting.
 NEW_CONFIG = "new.toml"
 STEP = {"name": "charge", "result": "MTc="}
 DEBOUNCE_WITH_MAX_WAIT = {
@@ -89,7 +89,7 @@ def store_step(cluster: Cluster, node: int) -> None:
     cluster.call("WorkerService/ReportAttempt", node, report={**lease, "preempted": {}})
 
 
-def check_job_with_old_step_suspends(cluster: Cluster, node: int) -> None:
+def check_job_with_old_step_suspends(cluster: Cluster, node: int, stored: object) -> None:
     job = cluster.call("WorkerService/FetchJobs", node, kinds=[{"kind": "durable"}])["jobs"][0]
     lease = {"jobId": job["id"], "fence": job["fence"]}
     cluster.call("WorkerService/OpenSteps", node, steps=[{"name": "go", "signal": {"number": 1}}], **lease)
@@ -98,8 +98,8 @@ def check_job_with_old_step_suspends(cluster: Cluster, node: int) -> None:
     require(report["state"] == "JOB_STATE_BLOCKED", f"the suspension led to {report}")
     cluster.call("JobService/SignalJob", node, id=job["id"], name="go")
     resumed = cluster.call("WorkerService/FetchJobs", node, kinds=[{"kind": "durable"}])["jobs"][0]
-    # A step of an older release gets its position when the job records another step.
-    is_kept = job["steps"] == [STEP] and resumed["steps"] == [{**STEP, "position": 1}]
+    # A step of a release before 0.4 gets its position when the job records another step.
+    is_kept = job["steps"] == [stored] and resumed["steps"] == [{**STEP, "position": 1}]
     require(is_kept, f"the job was leased as {job}, and then as {resumed}")
 
 
@@ -135,6 +135,7 @@ class Upgrade:
         self.new = new
         # The binary of release 0.2 reports the version 0.1.0.
         self.is_from_0_2 = " 0.1." in cluster.run("--version")
+        self.is_from_0_4 = " 0.4." in cluster.run("--version")
         self.upgraded: set[int] = set()
         self.acknowledged: set[str] = set()
         self.backlog: list[str] = []
@@ -204,8 +205,9 @@ class Upgrade:
 
     def check_old_behaviour(self, node: int, name: str) -> None:
         check_features_of_0_3(self.cluster, node, name, active=not self.is_from_0_2)
-        check_features_of_0_4(self.cluster, node, name, active=False)
-        require(count_jobs(self.cluster, node, "coldJobs") == 0, f"node {node} evicted jobs before the upgrade")
+        check_features_of_0_4(self.cluster, node, name, active=self.is_from_0_4)
+        if not self.is_from_0_4:
+            require(count_jobs(self.cluster, node, "coldJobs") == 0, f"node {node} evicted jobs before the upgrade")
 
     def verify_audit_chain(self) -> None:
         for node in NODES:
@@ -237,7 +239,7 @@ class Upgrade:
         for node in NODES:
             check_features_of_0_3(self.cluster, node, "upgraded", active=True)
             check_features_of_0_4(self.cluster, node, "upgraded", active=True)
-        check_job_with_old_step_suspends(self.cluster, 1)
+        check_job_with_old_step_suspends(self.cluster, 1, {**STEP, "position": 1} if self.is_from_0_4 else STEP)
         self.cluster.wait_until(self.cluster.settled, "the jobs have finished")
         succeeded = {job["id"] for job in self.cluster.jobs("shop") if job["state"] == "succeeded"}
         require(self.acknowledged, "no job was acknowledged")
