@@ -26,7 +26,15 @@ const SQS_SECRET_FILE: &str = "sqs-secret";
 /// Runs `muster dev`: a three-node development cluster in this process, until SIGTERM or SIGINT. The nodes are still
 /// running when this returns, so the process must exit immediately.
 pub fn dev(args: DevArgs) -> Running {
-    Box::pin(async { serve(args).await.map_err(Error::with_cause) })
+    Box::pin(async { serve(args).await.map_err(Error::with_cause).map_err(with_port_advice) })
+}
+
+/// Adds the remedy for an address that is in use, because a development cluster has no configuration file.
+fn with_port_advice(mut error: Error) -> Error {
+    if let Error::Listen { reason, .. } = &mut error {
+        reason.push_str(" (use --port to select other ports)");
+    }
+    error
 }
 
 async fn serve(args: DevArgs) -> Result<(), Error> {
