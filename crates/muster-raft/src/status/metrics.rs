@@ -54,6 +54,14 @@ pub(crate) fn watch_server(raft: &OpenRaft) -> ServerWatch {
 pub(crate) fn without_majority(raft: &OpenRaft) -> Option<Duration> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
-    metrics.membership_config.voter_ids().nth(1)?;
+    // This runs for each entry, and `voter_ids` would copy the sets.
+    let mut voters = metrics
+        .membership_config
+        .membership()
+        .get_joint_config()
+        .iter()
+        .flatten();
+    let first = voters.next()?;
+    voters.find(|voter| *voter != first)?;
     Some(metrics.last_quorum_acked?.elapsed())
 }

@@ -58,8 +58,8 @@ impl Clocks {
             times.sort_unstable();
             times.iter().rev().nth(voters.len() / 2).copied()
         };
-        let reached: Option<Vec<Timestamp>> = self.voters.iter().map(reached).collect();
-        reached?.into_iter().min()
+        // `None` is less than any time.
+        self.voters.iter().map(reached).min()?
     }
 
     /// Returns true if the clocks of a majority of voters differ from `time` by less than `tolerance`.

@@ -78,7 +78,8 @@ impl HighWaterMark {
             predecessor: None,
             instance: 0,
         });
-        let mut out = vec![VERSION];
+        let mut out = Vec::with_capacity(SIZE);
+        out.push(VERSION);
         out.extend(self.sequence.to_le_bytes());
         // A cluster id is never 0, so 0 encodes the absence of an owner.
         out.extend(owner.cluster.to_le_bytes());

@@ -76,6 +76,10 @@ impl Api {
     /// Returns the leader's API address if another node is the leader, and otherwise an empty string.
     fn other_leader(&self) -> String {
         let raft = self.raft();
+        // Looking up the address copies the membership.
+        if raft.role().borrow().is_leader() {
+            return String::new();
+        }
         match raft.leader() {
             Some(leader) if leader.id != raft.node() => leader.api,
             _ => String::new(),
