@@ -129,8 +129,9 @@ impl Source {
             let Some(writer) = Writer::successor(&writers).or(newest) else {
                 return Err(location.ambiguous_cluster_error(&writers));
             };
-            if purpose == Purpose::Restore {
-                location.check_not_forked(&writer, &writers).await?;
+            match location.check_not_forked(&writer, &writers).await {
+                Err(error) if purpose != Purpose::Restore => run.output.remark(&format!("warning: {error}")),
+                checked => checked?,
             }
             (writer.cluster, "it created the latest backup")
         };

@@ -26,6 +26,10 @@ async fn restore_requires_choice_if_source_of_copy_continued() {
     restore_into(&real, &[])
         .await
         .assert_failure(&[&id, "continued to run", "--from-cluster"]);
+    let verified = muster(&["backup", "verify", "--config", &text(real.config_file(1))], &[])
+        .await
+        .assert_success();
+    assert!(verified.stderr.contains("continued to run"), "{verified:?}");
     let restored = restore_into(&real, &["--from-cluster", &id]).await.json();
     run_briefly(&mut real).await;
     // This cluster has replaced both others.
