@@ -9,6 +9,7 @@ use muster_core::{
     ChangeOutcome, ClusterCommand, ClusterRefusal, Command, EndedChange, MembershipChange, NodeId, Refusal, Reply,
 };
 use muster_raft::{Error, HandOver, JoinToken, Raft};
+use muster_store::{Store, StoreOptions};
 
 async fn command(raft: &Raft, command: ClusterCommand) -> Result<Reply, ClusterRefusal> {
     let command = Command::Cluster(Box::new(command));
@@ -170,7 +171,7 @@ async fn invalid_token_is_rejected_and_valid_token_waits_for_other_change() {
         "node 5 must not remain a learner"
     );
     // The cancelled attempt saved the node's identity, and the next attempt resumes from there.
-    eventually("the cancelled join to release its port", || {
+    eventually("the cancelled join to release its port and its data directory", || {
         let address = cluster
             .members
             .iter()
@@ -179,6 +180,9 @@ async fn invalid_token_is_rejected_and_valid_token_waits_for_other_change() {
             .peer
             .clone();
         std::net::TcpListener::bind(address).is_ok()
+            && Store::open(StoreOptions::new(cluster.data_dir(2)))
+                .and_then(Store::close)
+                .is_ok()
     })
     .await;
     cluster.start_with(2, good).await.unwrap();
