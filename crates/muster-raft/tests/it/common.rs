@@ -133,7 +133,7 @@ impl Cluster {
     pub fn options(&self, id: NodeId) -> RaftOptions {
         let certificates = self.certificates.as_ref();
         RaftOptions {
-            tls: certificates.map(|dir| crate::tls::load(dir, id)),
+            tls: certificates.map(|dir| crate::alone::tls::load(dir, id)),
             ..self.plain_options(id)
         }
     }
