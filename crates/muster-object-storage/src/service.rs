@@ -448,7 +448,7 @@ async fn make_if_due(
     }
     // The cached time may miss a backup by another node or leader, which only causes an extra backup.
     shared.create(&silent(), stop).await?;
-    // A first backup replaces no other. The segments before it show where a restored cluster began.
+    // A first backup replaces no other. The segments before it show where a restored cluster started.
     if known.is_none() {
         return Ok(Some(Timestamp::now()));
     }

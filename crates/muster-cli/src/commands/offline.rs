@@ -68,7 +68,7 @@ pub(super) enum Purpose {
     Verify,
     /// Requires all of the cluster's backups to be newer than those of the others.
     Prune,
-    /// Also requires that the other clusters have archived nothing since then.
+    /// Also requires that no other cluster has written to the location more recently.
     Restore,
 }
 
@@ -130,8 +130,9 @@ impl Source {
                 return Err(location.ambiguous_cluster_error(&writers));
             };
             match location.check_not_forked(&writer, &writers).await {
-                Err(error) if purpose != Purpose::Restore => run.output.remark(&format!("warning: {error}")),
-                checked => checked?,
+                Ok(None) => {}
+                Err(error) if purpose == Purpose::Restore => return Err(error),
+                Ok(Some(error)) | Err(error) => muster_print::remark(format_args!("warning: {error}")),
             }
             (writer.cluster, "it created the latest backup")
         };

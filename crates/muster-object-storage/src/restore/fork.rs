@@ -42,9 +42,10 @@ impl Extent {
 }
 
 impl Location {
-    /// Fails if one of `writers` continued after the cluster `chosen` was restored from it or created its first backup. A
-    /// restore of `chosen` would omit those changes. `writers` must be in the order of [`Self::writers`].
-    pub async fn check_not_forked(&self, chosen: &Writer, writers: &[Writer]) -> Result<()> {
+    /// Fails if one of `writers` outlived the cluster `chosen`, which therefore cannot have replaced it. Returns a warning if
+    /// one only continued for a while, as in a migration. `writers` must be in the order of [`Self::writers`].
+    pub async fn check_not_forked(&self, chosen: &Writer, writers: &[Writer]) -> Result<Option<Error>> {
+        let mut warning = None;
         let own = Extent::of(&self.repository(chosen.cluster)).await?;
         // A restored log starts at a fixed distance from the last index that its source had archived.
         let mut origin = own.indexes.start.checked_sub(INDEX_GAP);
@@ -57,15 +58,19 @@ impl Location {
             // Only the most recent cluster that started before the origin can be the source.
             let from_other = origin.take_if(|origin| other.indexes.start <= *origin);
             if from_other.is_some_and(|origin| other.indexes.contains(&origin)) || Some(other.written) > chosen.first {
-                return Err(Error::WhichCluster {
+                let fork = Error::WhichCluster {
                     url: self.to_string(),
                     found: format!(
                         "{:032x} (last written at {:.0}) continued to run after {:032x} (last written at {:.0}) was created",
                         writer.cluster, other.written, chosen.cluster, own.written
                     ),
-                });
+                };
+                if other.written > own.written {
+                    return Err(fork);
+                }
+                warning.get_or_insert(fork);
             }
         }
-        Ok(())
+        Ok(warning)
     }
 }

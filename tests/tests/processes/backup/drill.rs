@@ -22,6 +22,15 @@ async fn restore_requires_choice_if_source_of_copy_continued() {
     archived(&client, settled(&production).await.0).await;
     production.kill_all();
     run_briefly(&mut copy).await;
+    // So far, this could be a migration.
+    let migrated = restore_into(&single_node(dir.path(), "migrated", &table), &[])
+        .await
+        .assert_success();
+    assert!(migrated.stderr.contains("continued to run"), "{migrated:?}");
+    production.start_all();
+    client.enqueue_raw(job("newest"), Enqueue::new()).await.unwrap();
+    archived(&client, settled(&production).await.0).await;
+    production.kill_all();
 
     restore_into(&real, &[])
         .await
