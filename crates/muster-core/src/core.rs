@@ -26,7 +26,7 @@ use crate::jobs::job::JobSpec;
 use crate::jobs::job_index::JobIndex;
 use crate::jobs::live::Job;
 use crate::jobs::order::Order;
-use crate::jobs::timer::Timers;
+use crate::jobs::timer::{Timers, first_due};
 use crate::long_running::Long;
 use crate::memory::{BacklogUse, MemoryBudget, TenantTotals};
 use crate::notes::Notes;
@@ -293,15 +293,16 @@ impl Core {
         if self.dispatch.has_work() || is_sweeping || self.steps.orphans.len() > 0 {
             return Some(self.meta.now);
         }
+        let offset = self.meta.clock_offset;
         let others = self.dispatch.first_timer().into_iter().chain(self.unique.first_end());
         let others = others
             .chain(self.long.first_timer())
             .chain(self.waits.first_end())
-            .chain(self.steps.first_due(self.meta.clock_offset))
+            .chain(first_due(self.steps.timers(), offset))
             .chain(self.rollouts.first_hold())
             .chain(self.sqs.first_move())
-            .chain(self.first_cold_timer());
-        self.timers.first().into_iter().chain(others).min()
+            .chain(first_due(&self.cold.timers.bounds, offset));
+        first_due(&self.timers.queues, offset).into_iter().chain(others).min()
     }
 
     /// Returns the earliest time, on the log's clock, at which the leader must propose a `Tick` command to fire timers,

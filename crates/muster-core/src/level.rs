@@ -7,7 +7,7 @@
 /// The lowest feature level, which applies to a cluster whose log has never set a level.
 pub const LEVEL_MIN: u32 = 1;
 /// The highest feature level (version of the replicated behaviour) that this binary supports.
-pub const LEVEL_MAX: u32 = FOURTH_RELEASE;
+pub const LEVEL_MAX: u32 = FIFTH_RELEASE;
 
 /// The feature level from which the state hash also covers the replies to commands, so that replicas that reply
 /// differently have different hashes.
@@ -26,7 +26,10 @@ pub const SECOND_RELEASE: u32 = 3;
 pub const THIRD_RELEASE: u32 = 4;
 
 /// The feature level that activates the behaviour of release 0.4.
-const FOURTH_RELEASE: u32 = 5;
+pub const FOURTH_RELEASE: u32 = 5;
+
+/// The feature level that activates the behaviour of release 0.5.
+const FIFTH_RELEASE: u32 = 6;
 
 /// Declares [`Feature`] from a table that lists the features of each level.
 macro_rules! features {
@@ -259,6 +262,10 @@ features! {
         /// The holder of a lease can set the time at which the lease ends.
         SetLeaseEnd,
     }
+    FIFTH_RELEASE => {
+        /// Tenants take turns at firing their timers.
+        FairTimers,
+    }
 }
 
 impl Feature {
@@ -276,6 +283,7 @@ pub fn level_means(level: u32) -> &'static str {
         SECOND_RELEASE => "the behaviour of release 0.2",
         THIRD_RELEASE => "the behaviour of release 0.3",
         FOURTH_RELEASE => "the behaviour of release 0.4",
+        FIFTH_RELEASE => "the behaviour of release 0.5",
         _ => "not supported by this version",
     }
 }

@@ -30,6 +30,9 @@ impl Harness {
     pub(crate) fn at_level(level: u32) -> Self {
         let mut core = Core::new();
         core.meta.level = level;
+        if core.has(Feature::FairTimers) {
+            core.order_timers_by_tenant();
+        }
         Self {
             core,
             index: 0,

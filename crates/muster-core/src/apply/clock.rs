@@ -50,7 +50,6 @@ impl Core {
     /// modified, because their timers use the new offset.
     pub(super) fn set_clock(&mut self, offset: i64) -> Reply {
         self.meta.clock_offset = offset;
-        self.timers.set_offset(offset);
         self.rewind_schedules_to_clock();
         self.effects.note(Effect::ClockSet, offset.cast_unsigned(), 0);
         Reply::Done

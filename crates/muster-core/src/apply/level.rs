@@ -72,6 +72,9 @@ impl Core {
         if activates(Feature::SystemTenantExemptFromLimits) {
             self.exempt_system_tenant();
         }
+        if activates(Feature::FairTimers) {
+            self.order_timers_by_tenant();
+        }
         self.effects.note(Effect::LevelSet, u64::from(level), 0);
         Ok(Reply::Done)
     }

@@ -28,6 +28,7 @@ pub use children::CHILD_REFUSED;
 pub(crate) use enqueue::Decision;
 pub(crate) use report::Ending;
 pub(crate) use session::{End, node_lost};
+pub(crate) use tick::TIMERS_MAX;
 
 use crate::collections::refs::TenantRef;
 use crate::core::{Core, Entry};

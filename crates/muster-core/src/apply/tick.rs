@@ -1,5 +1,7 @@
 //! Fires the timers that are due.
 
+use std::collections::{BTreeSet, VecDeque};
+
 use bytes::Bytes;
 
 use super::report::{Crash, Ending};
@@ -8,6 +10,9 @@ use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobState};
 use crate::jobs::timer::{Timer, TimerKind};
+use crate::level::Feature;
+use crate::protocol::hash::digest;
+use crate::protocol::ids::{TenantId, Timestamp};
 use crate::protocol::reply::{Event, Reply};
 use crate::storage::stored_text::worded;
 
@@ -17,28 +22,10 @@ pub(crate) const TIMERS_MAX: usize = 1_000;
 impl Core {
     pub(super) fn tick(&mut self) -> Reply {
         let now = self.meta.now;
-        for _ in 0..TIMERS_MAX {
-            if self.entry.due_bytes > LOAD_BYTES_MAX {
-                break;
-            }
-            self.load_due_timers();
-            if self.free_due_key() || self.end_overdue() || self.expire_poller(now) || self.end_due_hold() {
-                continue;
-            }
-            if self.complete_due_step() {
-                continue;
-            }
-            let gate = self.dispatch.first_timer().filter(|at| *at <= now);
-            let job = self.timers.first().filter(|at| *at <= now);
-            match (job, gate) {
-                (None, None) => break,
-                (Some(job), gate) if gate.is_none_or(|gate| job <= gate) => {
-                    if let Some(timer) = self.timers.pop_due(now) {
-                        self.fire(timer);
-                    }
-                }
-                _ => self.open_due_gate(),
-            }
+        if self.has(Feature::FairTimers) {
+            self.fire_timers_in_turns();
+        } else {
+            self.fire_timers_in_one_order();
         }
         self.sweep_next_batch();
         self.advance_moves();
@@ -46,6 +33,70 @@ impl Core {
         self.waits.forget_due(now, TIMERS_MAX);
         self.forget_audit();
         Reply::Done
+    }
+
+    /// Gives the jobs and steps of all later log entries timers of their own tenant.
+    pub(crate) fn order_timers_by_tenant(&mut self) {
+        self.meta.fair_timers_from = self.entry.index + 1;
+        self.steps.rebuild_index(self.meta.fair_timers_from);
+    }
+
+    fn fire_timers_in_turns(&mut self) {
+        // Each of these has its own limit, so that many timers of one kind delay no other kind.
+        let kinds: [fn(&mut Self) -> bool; 4] = [
+            Self::free_due_key,
+            |core| core.expire_poller(core.meta.now),
+            Self::end_due_hold,
+            Self::open_due_gate,
+        ];
+        for fire in kinds {
+            let mut left = TIMERS_MAX;
+            while left > 0 && fire(self) {
+                left -= 1;
+            }
+        }
+        let (mut owners, mut left) = (self.due_timer_owners(), TIMERS_MAX);
+        while left > 0
+            && self.entry.due_bytes <= LOAD_BYTES_MAX
+            && let Some(owner) = owners.pop_front()
+        {
+            self.load_due_timers(owner);
+            if self.end_overdue(owner) || self.complete_due_step(owner) || self.fire_job_timer(owner, self.meta.now) {
+                left -= 1;
+                owners.push_back(owner);
+            }
+        }
+    }
+
+    /// Returns the owners that have a due timer. Each log entry starts with a different one, in case not all get a turn.
+    fn due_timer_owners(&mut self) -> VecDeque<TenantId> {
+        let times = [self.meta.now, self.time_of_day()];
+        // The bounds of cold timers can be too early, and differ between replicas.
+        let cold = self.cold.timers.bounds.iter().zip(times);
+        let cold: Vec<TenantId> = cold.flat_map(|(bounds, now)| bounds.due_owners(now)).collect();
+        let mut owners: BTreeSet<TenantId> = cold
+            .into_iter()
+            .filter(|owner| self.has_due_cold_timer(*owner))
+            .collect();
+        owners.extend(self.long.deadlines.due_owners(self.meta.now));
+        for (clock, now) in times.into_iter().enumerate() {
+            owners.extend(self.timers.queues[clock].due_owners(now));
+            owners.extend(self.steps.timers()[clock].due_owners(now));
+        }
+        let mut owners = VecDeque::from_iter(owners);
+        owners.rotate_left((digest(&self.entry.index) % owners.len().max(1) as u64) as usize);
+        owners
+    }
+
+    /// Fires an owner's earliest job timer unless it is later than `until`, and returns whether it did.
+    pub(crate) fn fire_job_timer(&mut self, owner: TenantId, until: Timestamp) -> bool {
+        let first = self.timers.first_of(owner, self.meta.clock_offset);
+        let Some((_, timer)) = first.filter(|(at, _)| *at <= until) else {
+            return false;
+        };
+        self.timers.remove(owner, &timer);
+        self.fire(timer);
+        true
     }
 
     /// Counts a job whose timer fires towards the size of the jobs that one log entry may load.

@@ -89,15 +89,10 @@ impl Core {
     }
 
     fn set_cancel_until(&mut self, number: JobRef, until: Timestamp) {
-        if let Some(timer) = self.jobs[number].timer(number) {
-            self.timers.remove(&timer);
-        }
+        self.remove_timer(number);
         self.change_rare_fields(number, |rare| rare.cancel_until = until);
-        let job = &self.jobs[number];
-        if let Some(timer) = job.timer(number) {
-            self.timers.insert(timer);
-        }
-        let id = job.spec.id;
+        self.add_timer(number);
+        let id = self.jobs[number].spec.id;
         self.effects
             .note(Effect::CancelBound, (id.0 >> 64) as u64 ^ id.0 as u64, until);
         self.mark_job(number);

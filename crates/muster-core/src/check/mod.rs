@@ -11,8 +11,9 @@ use crate::jobs::correlation::Correlations;
 use crate::jobs::job::JobState;
 use crate::jobs::live::Persistence;
 use crate::jobs::order::NO_ORDER;
-use crate::jobs::timer::Timer;
+use crate::jobs::timer::Timers;
 use crate::protocol::query::LiveCounts;
+use crate::stats::ALL_TENANTS;
 
 pub(crate) fn same<T: PartialEq + Debug>(what: &str, stored: T, counted: T) -> Result<(), String> {
     if stored == counted {
@@ -231,13 +232,14 @@ impl Core {
     }
 
     fn check_timers(&self) -> Result<(), String> {
-        let jobs = self.jobs.iter().filter_map(|(number, job)| job.timer(number));
-        let expected: Vec<Timer> = jobs.chain(self.dispatch.fleets().timers()).collect();
-        same("timers", self.timers.len(), expected.len())?;
-        for timer in &expected {
-            holds(self.timers.contains(timer), || format!("{timer:?} is missing"))?;
+        let mut expected = Timers::default();
+        for timer in self.jobs.iter().filter_map(|(number, job)| job.timer(number)) {
+            expected.insert(self.timer_owner(timer.target), timer);
         }
-        Ok(())
+        for timer in self.dispatch.fleets().timers() {
+            expected.insert(ALL_TENANTS, timer);
+        }
+        same("timers", &self.timers, &expected)
     }
 
     fn check_marks(&self) -> Result<(), String> {

@@ -48,7 +48,7 @@ impl Core {
         };
 
         let lane = self.cold_lane_number(job.lane);
-        let entries = IndexEntries::of(tenant.id(), lane, &job, &steps);
+        let entries = IndexEntries::of(tenant.id(), lane, &job, &steps, self.meta.fair_timers_from);
         let totals = ColdTotals::of(&job, &steps, job.charged());
         self.count_cold(tenant, totals);
         self.cold.changed_lanes.insert(lane);
@@ -66,8 +66,8 @@ impl Core {
             self.change_order_summary(job.order, |list| list.insert(at));
             self.drop_order_if_idle(job.order);
         }
-        for (set, at) in entries.timers {
-            self.cold.summary.timers[set as usize].insert(at);
+        for (id, at) in entries.timers {
+            self.cold.timers.change(id, |list| list.entries.insert(at));
         }
         if !self.cold.summary.may_contain(id) {
             self.cold.summary.newest_id = id.0;

@@ -13,6 +13,7 @@ use crate::jobs::job::Priority;
 use crate::jobs::timer::Timer;
 use crate::protocol::ids::{JobId, Name, TenantId, Timestamp};
 use crate::protocol::query::Acceptance;
+use crate::stats::ALL_TENANTS;
 
 /// The first byte of a key, which identifies the kind of entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +24,8 @@ pub(super) enum Tag {
     Id = 0x12,
     Lane = 0x13,
     Timer = 0x14,
+    TenantTimer = 0x15,
+    TimerSummary = 0x16,
     IdempotencyKey = 0x20,
     UniqueKey = 0x21,
     Order = 0x22,
@@ -53,14 +56,17 @@ impl ColdFamily {
 }
 
 /// One of the sets of timers that the core orders separately.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TimerSet {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum TimerSet {
     Job,
     JobWallClock,
     Deadline,
     Step,
     StepWallClock,
 }
+
+/// Identifies the timers of one owner in one set.
+pub(super) type TimerList = (TenantId, TimerSet);
 
 impl TimerSet {
     pub(super) const ALL: [Self; 5] = [
@@ -170,9 +176,16 @@ pub(super) fn lane(lane: u64, priority: Priority) -> Vec<u8> {
     Tag::Lane.key(&[&lane, &(priority as u8)])
 }
 
-/// Returns the prefix of a set of timers.
-pub(super) fn timers(set: TimerSet) -> Vec<u8> {
-    Tag::Timer.key(&[&(set as u8)])
+/// Returns the prefix of a list of timers.
+pub(super) fn timers((owner, set): TimerList) -> Vec<u8> {
+    match owner {
+        ALL_TENANTS => Tag::Timer.key(&[&(set as u8)]),
+        _ => Tag::TenantTimer.key(&[&owner, &(set as u8)]),
+    }
+}
+
+pub(super) fn timer_summary((owner, set): TimerList) -> Vec<u8> {
+    Tag::TimerSummary.key(&[&owner, &(set as u8)])
 }
 
 pub(super) fn idempotency_key(tenant: TenantId, key: &Name) -> Vec<u8> {

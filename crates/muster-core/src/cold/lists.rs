@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::key::{self, SortKey, TimerSet};
+use super::key::{self, SortKey, TimerList, TimerSet};
 use super::record::RecordId;
 use super::required;
 use super::store::{ColdError, Direction};
@@ -10,7 +10,7 @@ use crate::collections::refs::{LaneRef, OrderRef};
 use crate::core::Core;
 use crate::jobs::job::Priority;
 use crate::jobs::timer::replicated;
-use crate::protocol::ids::{Millis, Timestamp};
+use crate::protocol::ids::{Millis, TenantId, Timestamp};
 
 /// The maximum number of jobs that are loaded from a list at once.
 const BATCH_MAX: usize = 256;
@@ -70,7 +70,7 @@ impl ColdList {
 enum ListId {
     Lane(LaneRef, Priority),
     Order(OrderRef),
-    Timers(TimerSet),
+    Timers(TimerList),
 }
 
 impl Core {
@@ -125,23 +125,39 @@ impl Core {
         (order.cold.as_ref()).is_some_and(|cold| cold.may_precede(order.line.first().map(SortKey::from)))
     }
 
-    /// Loads jobs until the first timer of each set is resident, unless that timer is not due.
-    pub(crate) fn load_due_timers(&mut self) {
+    /// Loads jobs until the owner's first timer of each set is resident, unless that timer is not due.
+    pub(crate) fn load_due_timers(&mut self, owner: TenantId) {
         if self.cold.is_empty() {
             return;
         }
-        for set in TimerSet::ALL {
-            let list = &self.cold.summary.timers[set as usize];
-            if self.due_time(set, list.lower) <= self.meta.now && list.may_precede(self.first_resident_timer(set)) {
-                self.load_front(ListId::Timers(set), key::timers(set), BATCH_MAX);
+        for id in TimerSet::ALL.map(|set| (owner, set)) {
+            if let Some(list) = self.due_timer_list(id)
+                && list.may_precede(self.first_resident_timer(id))
+            {
+                let max = self.batch_size(&list, self.cold.timers.lists.len());
+                self.load_front(ListId::Timers(id), key::timers(id), max);
             }
         }
     }
 
-    /// Returns a time that is not later than the first timer of any cold job.
-    pub(crate) fn first_cold_timer(&self) -> Option<Timestamp> {
-        let first = |set| Some(self.due_time(set, self.cold.summary.timers[set as usize].lower()?));
-        TimerSet::ALL.into_iter().filter_map(first).min()
+    /// Returns whether one of the owner's cold timers is due. Corrects bounds that are too early, but loads no job.
+    pub(crate) fn has_due_cold_timer(&mut self, owner: TenantId) -> bool {
+        TimerSet::ALL.map(|set| (owner, set)).into_iter().any(|id| {
+            if self.due_timer_list(id).is_some() && !self.cold.timers.lists[&id].is_exact {
+                self.load_front(ListId::Timers(id), key::timers(id), 0);
+                let is_due = self.due_timer_list(id).is_some();
+                self.cold.timers.change(id, |list| list.is_exact = is_due);
+            }
+            self.due_timer_list(id).is_some()
+        })
+    }
+
+    /// Returns a list of timers if its lower bound is due.
+    fn due_timer_list(&self, id: TimerList) -> Option<ColdList> {
+        self.cold
+            .timers
+            .entries(id)
+            .filter(|list| self.due_time(id.1, list.lower) <= self.meta.now)
     }
 
     fn due_time(&self, set: TimerSet, timer: SortKey) -> Timestamp {
@@ -152,35 +168,64 @@ impl Core {
         }
     }
 
-    fn first_resident_timer(&self, set: TimerSet) -> Option<SortKey> {
+    fn first_resident_timer(&self, (owner, set): TimerList) -> Option<SortKey> {
+        let clock = usize::from(set.is_wall_clock());
         match set {
-            TimerSet::Job | TimerSet::JobWallClock => self.timers.first_in(set.is_wall_clock()).map(SortKey::from),
-            TimerSet::Deadline => self.long.first_deadline().map(SortKey::from),
+            TimerSet::Job | TimerSet::JobWallClock => {
+                self.timers.queues[clock].first_of(owner).copied().map(SortKey::from)
+            }
+            TimerSet::Deadline => self.long.deadlines.first_of(owner).copied().map(SortKey::from),
             TimerSet::Step | TimerSet::StepWallClock => {
-                let (at, job) = self.steps.first_timer_in(set.is_wall_clock())?;
+                let &(at, (job, ..)) = self.steps.timers()[clock].first_of(owner)?;
                 Some(SortKey::of_step(at, job))
             }
         }
     }
 
-    fn cold_list(&mut self, id: ListId) -> Option<&mut ColdList> {
+    fn cold_list(&self, id: ListId) -> Option<ColdList> {
         let list = match id {
-            ListId::Lane(lane, priority) => &mut self.dispatch.cold_lane_mut(lane).as_mut()?.levels[priority as usize],
-            ListId::Order(order) => self.orders[order].cold.as_mut()?,
-            ListId::Timers(set) => &mut self.cold.summary.timers[set as usize],
+            ListId::Lane(lane, priority) => self.dispatch.lanes()[lane].cold.as_ref()?.levels[priority as usize],
+            ListId::Order(order) => **self.orders[order].cold.as_ref()?,
+            ListId::Timers(id) => self.cold.timers.entries(id)?,
         };
         (list.len > 0).then_some(list)
+    }
+
+    fn raise_bound(&mut self, id: ListId, lower: SortKey) {
+        let list = match id {
+            ListId::Lane(lane, priority) => self
+                .dispatch
+                .cold_lane_mut(lane)
+                .as_mut()
+                .map(|cold| &mut cold.levels[priority as usize]),
+            ListId::Order(order) => self.orders[order].cold.as_deref_mut(),
+            ListId::Timers(id) => {
+                return self
+                    .cold
+                    .timers
+                    .change(id, |list| (list.entries.lower, list.is_exact) = (lower, false));
+            }
+        };
+        if let Some(list) = list {
+            list.lower = lower;
+        }
     }
 
     /// Returns the position at which a scan of a list ends. Finished jobs can leave millions of deleted expiries in the
     /// future, and a scan has to step over each. A scan of timers therefore looks only as far ahead as the last load is
     /// in the past, so that the search for a distant timer takes a logarithmic number of ticks.
     fn scan_end(&mut self, id: ListId, list: &ColdList) -> SortKey {
-        let ListId::Timers(set) = id else { return list.upper };
+        let ListId::Timers(id @ (_, set)) = id else {
+            return list.upper;
+        };
         let now = self.meta.now;
-        let lookahead = now
-            .saturating_sub(*self.cold.timers_loaded_at.get_or_insert(now))
-            .max(LOOKAHEAD_MIN);
+        let since = self
+            .cold
+            .timers
+            .lists
+            .get_mut(&id)
+            .map_or(now, |list| *list.searched_since.get_or_insert(now));
+        let lookahead = now.saturating_sub(since).max(LOOKAHEAD_MIN);
         let offset = if set.is_wall_clock() { self.meta.clock_offset } else { 0 };
         let end = SortKey::new(now.saturating_add_signed(offset).saturating_add(lookahead), 0);
         end.min(list.upper)
@@ -189,13 +234,13 @@ impl Core {
     /// Loads up to `max` jobs from the front of a list, but no timers that are not due, and raises the list's lower
     /// bound.
     fn load_front(&mut self, id: ListId, prefix: Vec<u8>, max: usize) {
-        let Some(list) = self.cold_list(id).copied() else {
+        let Some(list) = self.cold_list(id) else {
             return;
         };
         let end = self.scan_end(id, &list);
         // One more entry is read, because it is the new lower bound. If there is none up to `end`, then `end` is the bound.
         let (mut positions, ids) = required(self.read_front(&list, prefix.clone(), end, max + 1));
-        let is_due = |at: &SortKey| !matches!(id, ListId::Timers(set) if self.due_time(set, *at) > self.meta.now);
+        let is_due = |at: &SortKey| !matches!(id, ListId::Timers((_, set)) if self.due_time(set, *at) > self.meta.now);
         let due = positions.partition_point(is_due);
         if positions.len() <= max && end < list.upper {
             positions.push(end);
@@ -212,13 +257,14 @@ impl Core {
             let rest = key::between(prefix, positions[records.len()], end);
             self.cold.upcoming.push((rest, records.len()));
         }
-        if matches!(id, ListId::Timers(_)) && !records.is_empty() {
-            self.cold.timers_loaded_at = Some(self.meta.now);
+        if let ListId::Timers(id) = id
+            && !records.is_empty()
+        {
+            self.cold.timers.change(id, |list| list.searched_since = None);
         }
         let mut records = records.into_iter();
         for at in positions {
-            let Some(list) = self.cold_list(id) else { return };
-            list.lower = at;
+            self.raise_bound(id, at);
             let Some(record) = records.next() else { return };
             // The first job of an ordering key may have been loaded together with an earlier job of this batch.
             if self.resident_number(record.row.spec.id).is_none() {

@@ -177,7 +177,7 @@ impl Core {
         let size = job.size_with(rows_memory);
         job.set_charged(size);
 
-        let entries = IndexEntries::of(tenant.id(), lane_number, &job, &steps);
+        let entries = IndexEntries::of(tenant.id(), lane_number, &job, &steps, self.meta.fair_timers_from);
         let totals = ColdTotals::of(&job, &steps, size);
         self.cold.totals.subtract(totals);
         self.cold.changed_lanes.insert(lane_number);
@@ -195,8 +195,10 @@ impl Core {
             Some(owner) if owner.jobs > 1 => owner.jobs -= 1,
             _ => drop(self.cold.tenants.remove(&tenant)),
         }
-        for (set, _) in entries.timers {
-            self.cold.summary.timers[set as usize].len -= 1;
+        for (id, _) in entries.timers {
+            self.cold.timers.change(id, |list| {
+                (list.entries.len, list.is_exact) = (list.entries.len - 1, false)
+            });
         }
         let buffered = self.cold.store.pending_bytes();
         for key in entries.keys.into_iter().chain([record_id.key()]) {

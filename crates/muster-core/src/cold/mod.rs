@@ -24,6 +24,7 @@ mod store;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod timers;
 mod twins;
 mod verify;
 
@@ -41,7 +42,6 @@ pub use verify::verify_cold_jobs;
 
 use crate::collections::refs::{LaneRef, TenantRef};
 use crate::core::Core;
-use crate::protocol::ids::Timestamp;
 use crate::protocol::query::Acceptance;
 
 /// The total size of jobs at which a tick, a purge, a batch cancellation or the assignment of large jobs pauses until
@@ -68,8 +68,7 @@ pub(crate) struct Cold {
     is_behind: bool,
     /// The key ranges of index entries that are likely to be loaded next, and the number of entries in each.
     upcoming: Vec<(std::ops::Range<Vec<u8>>, usize)>,
-    /// The time at which the timers of cold jobs were last loaded, or first scanned.
-    timers_loaded_at: Option<Timestamp>,
+    pub(crate) timers: timers::ColdTimers,
     evictions: u64,
     loads: u64,
 }

@@ -4,16 +4,17 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::buffer::BufferedStore;
-use super::key::{self, SortKey, TimerSet};
+use super::key::{self, SortKey, TimerList, TimerSet};
 use super::store::{ColdError, Direction};
 use crate::collections::refs::{JobRef, LaneRef, Position};
 use crate::jobs::correlation::correlation_hash;
 use crate::jobs::job::{JobRow, JobState};
 use crate::jobs::live::Job;
 use crate::jobs::order::NO_ORDER;
+use crate::jobs::timer::timer_owner;
 use crate::jobs::timer::{TimerKind, replicated};
 use crate::notes::JobNotes;
-use crate::protocol::ids::TenantId;
+use crate::protocol::ids::{LogIndex, TenantId};
 use crate::protocol::query::Acceptance;
 use crate::step::Step;
 
@@ -131,15 +132,21 @@ pub(super) struct IndexEntries {
     pub(super) lane: Option<SortKey>,
     /// The job's position among the jobs with its ordering key.
     pub(super) order: Option<SortKey>,
-    /// The job's earliest timer in each set.
-    pub(super) timers: SmallVec<[(TimerSet, SortKey); 2]>,
+    /// The job's earliest timer in each list.
+    pub(super) timers: SmallVec<[(TimerList, SortKey); 2]>,
 }
 
 impl IndexEntries {
-    pub(super) fn of(tenant: TenantId, lane_number: u64, job: &Job, steps: &[Step]) -> Self {
+    pub(super) fn of(
+        tenant: TenantId,
+        lane_number: u64,
+        job: &Job,
+        steps: &[Step],
+        fair_timers_from: LogIndex,
+    ) -> Self {
         let spec = &job.spec;
         let lane = (job.state == JobState::Available).then(|| SortKey::new(job.available_at, job.sequence));
-        let (mut keys, mut order, timers) = (SmallVec::new(), None, timers(job, steps));
+        let (mut keys, mut order, timers) = (SmallVec::new(), None, timers(tenant, job, steps, fair_timers_from));
         keys.push(key::id(spec.id));
         keys.extend(lane.map(|at| at.within(key::lane(lane_number, spec.priority))));
         keys.extend(timers.iter().map(|(set, at)| at.within(key::timers(*set))));
@@ -167,21 +174,28 @@ impl IndexEntries {
     }
 }
 
-fn timers(job: &Job, steps: &[Step]) -> SmallVec<[(TimerSet, SortKey); 2]> {
-    let mut timers = SmallVec::new();
+fn timers(tenant: TenantId, job: &Job, steps: &[Step], fair_from: LogIndex) -> SmallVec<[(TimerList, SortKey); 2]> {
+    let (mut timers, owner) = (SmallVec::new(), timer_owner(fair_from, tenant, job.accepted_index()));
     timers.extend(job.timer(JobRef::FIRST).map(|timer| match timer.what {
-        TimerKind::TimeOfDay => (TimerSet::JobWallClock, timer.into()),
-        _ => (TimerSet::Job, timer.into()),
+        TimerKind::TimeOfDay => ((owner, TimerSet::JobWallClock), timer.into()),
+        _ => ((owner, TimerSet::Job), timer.into()),
     }));
     timers.extend(
         job.deadline_at()
-            .map(|at| (TimerSet::Deadline, SortKey::new(at, job.sequence))),
+            .map(|at| ((owner, TimerSet::Deadline), SortKey::new(at, job.sequence))),
     );
-    for set in [TimerSet::Step, TimerSet::StepWallClock] {
-        let timed = steps.iter().filter(|step| step.is_pending() && step.until != 0);
-        let of_set = timed.filter(|step| step.waits_for_wall_clock() == set.is_wall_clock());
-        let first = of_set.map(|step| step.until).min();
-        timers.extend(first.map(|at| (set, SortKey::of_step(at, job.spec.id))));
+    for step in steps.iter().filter(|step| step.is_pending() && step.until != 0) {
+        let set = if step.waits_for_wall_clock() {
+            TimerSet::StepWallClock
+        } else {
+            TimerSet::Step
+        };
+        timers.push((
+            (timer_owner(fair_from, tenant, step.index), set),
+            SortKey::of_step(step.until, job.spec.id),
+        ));
     }
+    timers.sort_unstable();
+    timers.dedup_by_key(|(list, _): &mut (TimerList, SortKey)| *list);
     timers
 }

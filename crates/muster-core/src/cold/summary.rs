@@ -8,6 +8,7 @@ use super::buffer::{BufferedStore, ColdChanges, encode};
 use super::key::{self, Tag};
 use super::lists::ColdList;
 use super::store::{ColdError, ColdStore, Direction};
+use super::timers::ColdTimers;
 use crate::collections::refs::{LaneRef, OrderRef, TenantRef};
 use crate::core::Core;
 use crate::dispatch::RouteKey;
@@ -28,8 +29,10 @@ pub(super) struct Summary {
     pub(super) next_lane: u64,
     /// An upper bound of the time-ordered ids of cold jobs. New jobs usually have greater ids and need no lookup.
     pub(super) newest_id: u128,
-    /// The cold timers of each `TimerSet`.
+    /// The cold timers of each `TimerSet` that belong to no single tenant, as of the last checkpoint.
     pub(super) timers: [ColdList; 5],
+    /// A copy of [`crate::MetaRow::fair_timers_from`], so that the cold store can be verified on its own.
+    pub(super) fair_timers_from: LogIndex,
 }
 
 impl Summary {
@@ -129,6 +132,8 @@ impl Core {
     /// Takes the buffered writes and the changed summaries for a checkpoint.
     pub(crate) fn take_cold_changes(&mut self) -> ColdChanges {
         if !self.cold.changed_lanes.is_empty() {
+            self.cold.summary.fair_timers_from = self.meta.fair_timers_from;
+            self.cold.timers.write(&mut self.cold.store, &mut self.cold.summary);
             self.cold
                 .store
                 .write(key::summary(), Some(encode(&self.cold.summary, 256)));
@@ -157,6 +162,7 @@ impl Core {
     pub(crate) fn restore_cold(&mut self, disk: Arc<dyn ColdStore>) -> Result<(), ColdError> {
         let store = BufferedStore::new(disk);
         self.cold.summary = store.summary()?;
+        self.cold.timers = ColdTimers::read(&store, &self.cold.summary)?;
         for summary in store.lane_summaries() {
             let LaneSummary {
                 tenant,

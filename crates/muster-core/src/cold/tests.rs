@@ -75,7 +75,7 @@ fn only_the_first_job_stays_resident_and_a_drain_leaves_only_the_summary() {
             core.orders.len(),
             core.keys.len(),
             core.known.len(),
-            core.timers.len()
+            core.timers.queues[0].of(TENANT).count()
         ],
         [1; 5]
     );
@@ -425,7 +425,9 @@ fn stored_format_is_unchanged() {
     use std::fmt::Write;
 
     let mut text = String::new();
-    for (key, value) in &evicted(&harness_with((1..=2).map(with_every_index))).cold.0 {
+    let mut bed = Harness::at_level(FOURTH_RELEASE);
+    bed.one(enqueue((1..=2).map(with_every_index)));
+    for (key, value) in &evicted(&bed).cold.0 {
         for (bytes, end) in [(key, ' '), (value, '\n')] {
             for byte in bytes {
                 write!(text, "{byte:02x}").unwrap();

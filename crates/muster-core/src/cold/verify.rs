@@ -9,20 +9,22 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::buffer::{BufferedStore, encode};
-use super::key::{SortKey, Tag};
+use super::key::{SortKey, Tag, TimerList};
 use super::lists::ColdList;
 use super::record::{IndexEntries, Record, RecordId};
 use super::store::{ColdError, ColdStore, Direction};
 use super::summary::{ColdLane, ColdTotals, Summary};
+use super::timers::ColdTimers;
 use crate::check::{holds, same};
 use crate::core::Core;
 use crate::jobs::job::JobRow;
 use crate::protocol::ids::{JobId, TenantId};
 
-const INDEXES: [Tag; 8] = [
+const INDEXES: [Tag; 9] = [
     Tag::Id,
     Tag::Lane,
     Tag::Timer,
+    Tag::TenantTimer,
     Tag::IdempotencyKey,
     Tag::UniqueKey,
     Tag::Order,
@@ -37,10 +39,17 @@ pub fn verify_cold_jobs(disk: Arc<dyn ColdStore>, progress: &mut dyn FnMut()) ->
         .lane_summaries()
         .map(|summary| summary.map(|summary| summary.cold));
     let lanes: Vec<ColdLane> = lanes.collect::<Result<_, _>>()?;
-    verify(&store, &store.summary()?, lanes.iter(), &mut |_, _| {
-        progress();
-        Ok(())
-    })?;
+    let summary = store.summary()?;
+    verify(
+        &store,
+        &summary,
+        &ColdTimers::read(&store, &summary)?,
+        lanes.iter(),
+        &mut |_, _| {
+            progress();
+            Ok(())
+        },
+    )?;
     Ok(lanes.iter().map(|lane| lane.totals.jobs.total()).sum())
 }
 
@@ -63,7 +72,7 @@ impl Checksum {
 struct Recount {
     /// The totals and the lengths of the priority levels, by lane number.
     lanes: BTreeMap<u64, (ColdTotals, [u64; 5])>,
-    timers: [u64; 5],
+    timers: BTreeMap<TimerList, u64>,
     /// The index entries, by tag.
     indexes: BTreeMap<u8, Checksum>,
 }
@@ -74,6 +83,7 @@ impl Recount {
         key: &[u8],
         record: &Record,
         summary: &Summary,
+        timers: &ColdTimers,
         lane: Option<&ColdLane>,
     ) -> Result<IndexEntries, String> {
         let (job, tenant) = (record.detached_job(), record.row.tenant);
@@ -88,22 +98,22 @@ impl Recount {
         holds(record_id.key() == key, || {
             format!("job {id} is stored under the key of another job")
         })?;
-        let entries = IndexEntries::of(tenant, record.lane, &job, &record.steps);
+        let entries = IndexEntries::of(tenant, record.lane, &job, &record.steps, summary.fair_timers_from);
         let level = job.spec.priority as usize;
         let is_in_bounds = summary.may_contain(id)
             && entries.lane.is_none_or(|at| lane.levels[level].covers(at))
             && entries
                 .timers
                 .iter()
-                .all(|(set, at)| summary.timers[*set as usize].covers(*at));
+                .all(|(id, at)| timers.entries(*id).is_some_and(|list| list.covers(*at)));
         holds(is_in_bounds, || format!("job {id} is outside the bounds of a summary"))?;
 
         let size = job.size_with(record.rows_memory());
         let (totals, levels) = self.lanes.entry(record.lane).or_default();
         totals.add(ColdTotals::of(&job, &record.steps, size));
         levels[level] += u64::from(entries.lane.is_some());
-        for (set, _) in &entries.timers {
-            self.timers[*set as usize] += 1;
+        for (id, _) in &entries.timers {
+            *self.timers.entry(*id).or_default() += 1;
         }
         let pointer = encode(&record_id, 32);
         for key in &entries.keys {
@@ -118,6 +128,7 @@ type Visitor<'a> = &'a mut dyn FnMut(&Record, &IndexEntries) -> Result<(), Strin
 fn verify<'a>(
     store: &BufferedStore,
     summary: &Summary,
+    timers: &ColdTimers,
     lanes: impl Iterator<Item = &'a ColdLane>,
     visit: Visitor<'_>,
 ) -> Result<(), ColdError> {
@@ -127,10 +138,11 @@ fn verify<'a>(
     for entry in store.scan(Tag::Record.range(), Direction::Ascending) {
         let (key, value) = entry?;
         let record: Record = store.decode(&value)?;
-        let entries = recount.add(&key, &record, summary, lanes.get(&record.lane).copied());
+        let entries = recount.add(&key, &record, summary, timers, lanes.get(&record.lane).copied());
         entries.and_then(|entries| visit(&record, &entries)).map_err(corrupt)?;
     }
-    same("cold timers", summary.timers.map(|list| list.len), recount.timers).map_err(corrupt)?;
+    let stored = timers.lists.iter().map(|(id, list)| (*id, list.entries.len));
+    same("cold timers", stored.collect(), recount.timers).map_err(corrupt)?;
     for (number, lane) in lanes {
         let stored = (lane.totals, lane.levels.map(|list| list.len));
         same("cold jobs of a lane", Some(&stored), recount.lanes.get(&number)).map_err(corrupt)?;
@@ -193,7 +205,11 @@ impl Core {
             }
             self.check_cold_job(&record.row, record.lane, entries)
         };
-        verify(&self.cold.store, &self.cold.summary, lanes, &mut visit).map_err(|error| error.0)?;
+        let summary = Summary {
+            fair_timers_from: self.meta.fair_timers_from,
+            ..self.cold.summary
+        };
+        verify(&self.cold.store, &summary, &self.cold.timers, lanes, &mut visit).map_err(|error| error.0)?;
         Ok(batches)
     }
 

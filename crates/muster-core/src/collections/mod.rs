@@ -7,3 +7,4 @@ pub(crate) mod shared;
 pub(crate) mod slab;
 pub(crate) mod small_map;
 pub(crate) mod table;
+pub(crate) mod timer_queue;

@@ -5,7 +5,8 @@ use crate::core::Core;
 use crate::jobs::job::{JobError, JobState};
 use crate::jobs::live::{Job, Persistence, RareFields};
 use crate::jobs::order::{NO_ORDER, place};
-use crate::protocol::ids::JobId;
+use crate::jobs::timer::timer_owner;
+use crate::protocol::ids::{JobId, TenantId};
 use crate::protocol::reply::Event;
 use crate::storage::row::EndedJob;
 
@@ -137,15 +138,24 @@ impl Core {
         Some(job)
     }
 
+    /// Returns the tenant in whose order the job's timer and deadline fire.
+    pub(crate) fn timer_owner(&self, number: JobRef) -> TenantId {
+        timer_owner(
+            self.meta.fair_timers_from,
+            self.tenant_of_job(number).id(),
+            self.jobs[number].accepted_index(),
+        )
+    }
+
     pub(crate) fn add_timer(&mut self, number: JobRef) {
         if let Some(timer) = self.jobs[number].timer(number) {
-            self.timers.insert(timer);
+            self.timers.insert(self.timer_owner(number), timer);
         }
     }
 
     pub(crate) fn remove_timer(&mut self, number: JobRef) {
         if let Some(timer) = self.jobs[number].timer(number) {
-            self.timers.remove(&timer);
+            self.timers.remove(self.timer_owner(number), &timer);
         }
     }
 
@@ -186,7 +196,7 @@ mod tests {
         let entries = |core: &Core| {
             [
                 core.jobs.len(),
-                core.timers.len(),
+                core.timers.queues[0].of(TenantId(1)).count(),
                 usize::from(core.long.first_timer().is_some()),
                 core.dispatch.lanes()[lane].available(),
                 core.orders[order].line.len(),

@@ -154,6 +154,11 @@ impl Job {
         (self.available_at, self.sequence, number)
     }
 
+    /// Returns the log index from which the job's sequence number was derived.
+    pub(crate) fn accepted_index(&self) -> LogIndex {
+        self.sequence >> 24
+    }
+
     pub(crate) fn accepted(&self) -> Acceptance {
         Acceptance {
             at: self.enqueued_at,

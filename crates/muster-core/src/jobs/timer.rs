@@ -7,11 +7,11 @@
 //! Timers use replicated time, the clock that the log entries carry. Jobs that wait for a wall-clock time (the *time of
 //! day*) are in a separate set, so a clock reset does not modify them.
 
-use std::collections::BTreeSet;
-
 use crate::collections::refs::{JobRef, Position};
+use crate::collections::timer_queue::{Timed, TimerQueue};
 use crate::dispatch::FleetId;
-use crate::protocol::ids::Timestamp;
+use crate::protocol::ids::{LogIndex, TenantId, Timestamp};
+use crate::stats::ALL_TENANTS;
 
 /// The action that a timer triggers. The order of the variants is part of the stored keys of cold timers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,66 +52,57 @@ impl Timer {
     }
 }
 
-#[derive(Debug, Default)]
+impl Timed for Timer {
+    fn at(&self) -> Timestamp {
+        self.at
+    }
+}
+
+/// Returns the tenant in whose order a timer fires, given the log index at which its job or step was `created`.
+///
+/// Timers from before [`crate::MetaRow::fair_timers_from`] remain in one common order under `ALL_TENANTS`, because the
+/// stored index of cold timers has them in that order.
+pub(crate) fn timer_owner(fair_from: LogIndex, tenant: TenantId, created: LogIndex) -> TenantId {
+    if (1..=created).contains(&fair_from) {
+        tenant
+    } else {
+        ALL_TENANTS
+    }
+}
+
+#[derive(Debug, Default, PartialEq)]
 pub(crate) struct Timers {
-    set: BTreeSet<Timer>,
-    of_day: BTreeSet<Timer>,
-    /// The offset to add to replicated time to get wall-clock time.
-    offset: i64,
+    /// The timers with a replicated time (first queue) and with a wall-clock time (second queue).
+    pub(crate) queues: [TimerQueue<Timer>; 2],
 }
 
 impl Timers {
-    pub(crate) fn set_offset(&mut self, offset: i64) {
-        self.offset = offset;
+    pub(crate) fn insert(&mut self, owner: TenantId, timer: Timer) {
+        self.queues[usize::from(timer.what == TimerKind::TimeOfDay)].insert(owner, timer);
     }
 
-    pub(crate) fn insert(&mut self, timer: Timer) {
-        self.set_of(timer.what).insert(timer);
+    pub(crate) fn remove(&mut self, owner: TenantId, timer: &Timer) {
+        self.queues[usize::from(timer.what == TimerKind::TimeOfDay)].remove(owner, timer);
     }
 
-    pub(crate) fn remove(&mut self, timer: &Timer) {
-        self.set_of(timer.what).remove(timer);
+    /// Returns the replicated time of an owner's earliest timer, and that timer.
+    pub(crate) fn first_of(&self, owner: TenantId, clock_offset: i64) -> Option<(Timestamp, Timer)> {
+        let [relative, wall_clock] = &self.queues;
+        let relative = relative.first_of(owner).map(|timer| (timer.at, *timer));
+        let wall_clock = wall_clock
+            .first_of(owner)
+            .map(|timer| (replicated(timer.at, clock_offset), *timer));
+        relative
+            .into_iter()
+            .chain(wall_clock)
+            .min_by_key(|(at, timer)| (*at, timer.what))
     }
+}
 
-    /// Returns the time at which the next timer fires.
-    pub(crate) fn first(&self) -> Option<Timestamp> {
-        Some(self.next()?.at)
-    }
-
-    /// Returns the earliest wall-clock timer, or the earliest of the other timers.
-    pub(crate) fn first_in(&self, wall_clock: bool) -> Option<Timer> {
-        if wall_clock { &self.of_day } else { &self.set }.first().copied()
-    }
-
-    /// Removes and returns the earliest timer if it is due at `now`.
-    pub(crate) fn pop_due(&mut self, now: Timestamp) -> Option<Timer> {
-        let next = self.next().filter(|next| next.at <= now)?;
-        self.set_of(next.what).pop_first()
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.set.len() + self.of_day.len()
-    }
-
-    pub(crate) fn contains(&self, timer: &Timer) -> bool {
-        self.set.contains(timer) || self.of_day.contains(timer)
-    }
-
-    /// Returns the earliest timer, with `at` converted to replicated time.
-    fn next(&self) -> Option<Timer> {
-        let of_day = self.of_day.first().map(|timer| Timer {
-            at: replicated(timer.at, self.offset),
-            ..*timer
-        });
-        self.set.first().copied().into_iter().chain(of_day).min()
-    }
-
-    fn set_of(&mut self, what: TimerKind) -> &mut BTreeSet<Timer> {
-        match what {
-            TimerKind::TimeOfDay => &mut self.of_day,
-            _ => &mut self.set,
-        }
-    }
+/// Returns the replicated time of the earliest timer in a pair of queues for replicated and wall-clock time.
+pub(crate) fn first_due<T: Timed>([relative, wall_clock]: &[TimerQueue<T>; 2], clock_offset: i64) -> Option<Timestamp> {
+    let wall_clock = wall_clock.first().map(|at| replicated(at, clock_offset));
+    relative.first().into_iter().chain(wall_clock).min()
 }
 
 /// Converts a wall-clock time to replicated time.

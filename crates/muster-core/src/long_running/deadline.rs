@@ -9,7 +9,7 @@ use crate::core::Core;
 use crate::jobs::job::{JobError, JobSpec, JobState};
 use crate::jobs::live::Job;
 use crate::protocol::hash::Effect;
-use crate::protocol::ids::{JobId, Millis, Timestamp};
+use crate::protocol::ids::{JobId, Millis, TenantId, Timestamp};
 use crate::protocol::reply::Refusal;
 use crate::storage::stored_text::worded;
 
@@ -46,7 +46,9 @@ impl Core {
     pub(crate) fn add_deadline(&mut self, number: JobRef) {
         let job = &self.jobs[number];
         if let Some(at) = job.deadline_at() {
-            self.long.deadlines.insert((at, job.sequence, number));
+            self.long
+                .deadlines
+                .insert(self.timer_owner(number), (at, job.sequence, number));
         }
     }
 
@@ -55,14 +57,17 @@ impl Core {
     pub(crate) fn take_deadline(&mut self, number: JobRef) -> Option<Timestamp> {
         let job = &self.jobs[number];
         let at = job.deadline_at()?;
-        let was_pending = self.long.deadlines.remove(&(at, job.sequence, number));
+        let was_pending = self
+            .long
+            .deadlines
+            .remove(self.timer_owner(number), &(at, job.sequence, number));
         was_pending.then(|| at.saturating_add(DEADLINE_GRACE))
     }
 
-    /// Handles the job with the earliest deadline that has passed, and returns whether there was one. A waiting job
+    /// Handles an owner's earliest deadline that has passed, and returns whether there was one. A waiting job
     /// expires. A running job is asked to stop, and loses its lease after a grace period.
-    pub(crate) fn end_overdue(&mut self) -> bool {
-        let first = self.long.deadlines.first().copied();
+    pub(crate) fn end_overdue(&mut self, owner: TenantId) -> bool {
+        let first = self.long.deadlines.first_of(owner).copied();
         let Some((_, _, number)) = first.filter(|(at, ..)| *at <= self.meta.now) else {
             return false;
         };

@@ -73,15 +73,11 @@ impl Core {
 
     /// Sets the time at which a running job's lease expires unless a heartbeat arrives.
     pub(crate) fn set_lease_end(&mut self, number: JobRef, until: Timestamp) {
-        if let Some(timer) = self.jobs[number].timer(number) {
-            self.timers.remove(&timer);
-        }
+        self.remove_timer(number);
         if let Some(run) = &mut self.jobs[number].run {
             run.until = until;
         }
-        if let Some(timer) = self.jobs[number].timer(number) {
-            self.timers.insert(timer);
-        }
+        self.add_timer(number);
     }
 
     /// Restarts the heartbeat timeout of a running job, if it has one and that does not shorten the lease.

@@ -18,8 +18,6 @@ mod stuck;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
-
 pub use command::LeaseCommand;
 use fetch::Pollers;
 pub use fetch::poller_id;
@@ -30,9 +28,9 @@ pub use row::LeaseRow;
 use crate::apply::End;
 use crate::check::same;
 use crate::collections::refs::JobRef;
+use crate::collections::timer_queue::TimerQueue;
 use crate::core::Core;
 use crate::jobs::job::JobSpec;
-use crate::jobs::live::Job;
 use crate::level::Feature;
 use crate::protocol::ids::{Millis, Timestamp};
 use crate::protocol::reply::{Refusal, Reply};
@@ -47,18 +45,14 @@ pub(crate) struct Long {
     pub(crate) leases: Rows<LeaseRow>,
     /// The deadline, sequence number and table position of each job that has a deadline, excluding jobs that have
     /// already been asked to stop.
-    deadlines: BTreeSet<(Timestamp, u64, JobRef)>,
+    pub(crate) deadlines: TimerQueue<(Timestamp, u64, JobRef)>,
     pub(crate) pollers: Pollers,
 }
 
 impl Long {
-    pub(crate) fn first_deadline(&self) -> Option<(Timestamp, u64, JobRef)> {
-        self.deadlines.first().copied()
-    }
-
     /// Returns when the next job deadline passes, or when the next session that represents a polling worker expires.
     pub(crate) fn first_timer(&self) -> Option<Timestamp> {
-        let deadline = self.deadlines.first().map(|(at, ..)| *at);
+        let deadline = self.deadlines.first();
         deadline.into_iter().chain(self.pollers.first_expiry()).min()
     }
 }
@@ -128,8 +122,12 @@ impl Core {
     }
 
     pub(crate) fn check_long(&self) -> Result<(), String> {
-        let ends = |(number, job): (JobRef, &Job)| Some((job.deadline_at()?, job.sequence, number));
-        let deadlines: BTreeSet<_> = self.jobs.iter().filter_map(ends).collect();
+        let mut deadlines = TimerQueue::default();
+        for (number, job) in self.jobs.iter() {
+            if let Some(at) = job.deadline_at() {
+                deadlines.insert(self.timer_owner(number), (at, job.sequence, number));
+            }
+        }
         same("deadlines", &self.long.deadlines, &deadlines)?;
         let running = self.jobs.iter().filter_map(|(_, job)| Some((job, job.run.as_ref()?)));
         let mut rows = 0;

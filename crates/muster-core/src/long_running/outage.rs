@@ -40,8 +40,9 @@ impl Core {
         run.deadline = earliest;
         self.effects.note(Effect::LeaseHeld, run.lease.fence(), earliest);
         if let (Some(before), Some(after)) = (timer, job.timer(number)) {
-            self.timers.remove(&before);
-            self.timers.insert(after);
+            let owner = self.timer_owner(number);
+            self.timers.remove(owner, &before);
+            self.timers.insert(owner, after);
         }
         self.mark_job(number);
     }

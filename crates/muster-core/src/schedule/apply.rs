@@ -117,7 +117,7 @@ impl Core {
         };
         let schedules = &mut self.schedules;
         schedules.owned.add(&row);
-        schedules.due.insert((0, id));
+        schedules.due.insert(row.tenant, (0, id));
         schedules.names.insert((tenant, name), id);
         schedules.rows.insert(row);
         schedules.ticks.insert(ticks);
@@ -180,9 +180,7 @@ impl Core {
             return Ok(Reply::Done);
         };
         if let (Some(row), Some(ticks)) = (schedules.rows.remove(&id), schedules.ticks.remove(&id)) {
-            if let Some(due) = super::due(&row, &ticks) {
-                schedules.due.remove(&due);
-            }
+            schedules.due.remove(row.tenant, &(ticks.due, id));
             schedules.owned.remove(&row);
         }
         self.effects.note(Effect::ScheduleGone, id, 0);

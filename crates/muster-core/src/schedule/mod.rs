@@ -11,7 +11,7 @@ mod row;
 mod tests;
 mod tick;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -22,6 +22,7 @@ pub use row::{
 };
 
 use crate::check::{holds, same};
+use crate::collections::timer_queue::TimerQueue;
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, Origin};
 use crate::jobs::timer::replicated;
@@ -38,7 +39,7 @@ pub(crate) struct Schedules {
     pub(crate) calendars: Rows<CalendarRow>,
     names: BTreeMap<(TenantId, Name), ScheduleId>,
     /// The wall-clock time at which the leader must next process each schedule.
-    due: BTreeSet<(Timestamp, ScheduleId)>,
+    due: TimerQueue<(Timestamp, ScheduleId)>,
     /// The number and memory usage of each tenant's schedules.
     pub(crate) owned: Owned,
 }
@@ -125,7 +126,7 @@ impl Schedules {
                     row.tenant.0, row.name
                 ));
             }
-            self.due.extend(due(row, ticks));
+            reschedule(&mut self.due, row, NEVER, ticks.due);
             self.owned.add(row);
         }
         if self.ticks.len() != self.rows.len() {
@@ -148,14 +149,11 @@ impl Schedules {
 
     /// Modifies a schedule's definition and its progress, and updates the index of due times.
     fn change<T>(&mut self, id: ScheduleId, change: impl FnOnce(&mut ScheduleRow, &mut TicksRow) -> T) -> Option<T> {
-        let (row, ticks) = (self.rows.get(&id)?, self.ticks.get(&id)?);
-        if let Some(before) = due(row, ticks) {
-            self.due.remove(&before);
-        }
+        let before = self.ticks.get(&id)?.due;
         let result = self
             .rows
             .change(&id, |row| self.ticks.change(&id, |ticks| change(row, ticks)))?;
-        self.due.extend(due(self.rows.get(&id)?, self.ticks.get(&id)?));
+        reschedule(&mut self.due, self.rows.get(&id)?, before, self.ticks.get(&id)?.due);
         result
     }
 
@@ -164,24 +162,23 @@ impl Schedules {
     fn change_ticks<T>(&mut self, id: ScheduleId, change: impl FnOnce(&ScheduleRow, &mut TicksRow) -> T) -> Option<T> {
         let row = self.rows.get(&id)?;
         self.ticks.change(&id, |ticks| {
-            let before = due(row, ticks);
+            let before = ticks.due;
             let result = change(row, ticks);
-            // One tick calls this function six times, but only one of those calls changes the due time.
-            if before != due(row, ticks) {
-                if let Some(before) = before {
-                    self.due.remove(&before);
-                }
-                self.due.extend(due(row, ticks));
-            }
+            reschedule(&mut self.due, row, before, ticks.due);
             result
         })
     }
 }
 
-/// Returns the schedule's entry in the index of times at which the leader must process schedules, or `None` if nothing
-/// is pending.
-fn due(row: &ScheduleRow, ticks: &TicksRow) -> Option<(Timestamp, ScheduleId)> {
-    (ticks.due != NEVER).then_some((ticks.due, row.id))
+/// Moves a schedule in the index of due times. A schedule that is `NEVER` due has no entry.
+fn reschedule(index: &mut TimerQueue<(Timestamp, ScheduleId)>, row: &ScheduleRow, before: Timestamp, after: Timestamp) {
+    if before == after {
+        return;
+    }
+    index.remove(row.tenant, &(before, row.id));
+    if after != NEVER {
+        index.insert(row.tenant, (after, row.id));
+    }
 }
 
 /// Returns the metadata that a schedule adds to each job that it creates: the schedule's name and the scheduled time.
@@ -217,18 +214,33 @@ impl Core {
 
     /// Returns the earliest replicated time at which the leader must process a schedule. 0 means immediately.
     pub fn next_schedule(&self) -> Option<Timestamp> {
-        let (at, _) = self.schedules.due.first()?;
-        Some(if *at == 0 {
+        let at = self.schedules.due.first()?;
+        Some(if at == 0 {
             0
         } else {
-            replicated(*at, self.meta.clock_offset)
+            replicated(at, self.meta.clock_offset)
         })
     }
 
-    /// Returns up to `max` schedules that are due at this wall-clock time, earliest first.
+    /// Returns up to `max` schedules that are due at this wall-clock time. The tenants take turns, each with
+    /// its earliest schedule.
     pub fn due_schedules(&self, time_of_day: Timestamp, max: usize) -> Vec<DueSchedule> {
-        let due = self.schedules.due.iter().take_while(|(at, _)| *at <= time_of_day);
-        due.take(max).filter_map(|(_, id)| self.due_schedule(*id)).collect()
+        let due = &self.schedules.due;
+        let mut tenants: VecDeque<_> = due
+            .due_owners(time_of_day)
+            .take(max)
+            .map(|tenant| due.of(tenant))
+            .collect();
+        let mut found = Vec::new();
+        while found.len() < max
+            && let Some(mut own) = tenants.pop_front()
+        {
+            if let Some((_, id)) = own.next().filter(|(at, _)| *at <= time_of_day) {
+                found.extend(self.due_schedule(*id));
+                tenants.push_back(own);
+            }
+        }
+        found
     }
 
     fn due_schedule(&self, id: ScheduleId) -> Option<DueSchedule> {
@@ -292,7 +304,7 @@ impl Core {
             let id = row.id;
             same("schedule and its ticks", id, ticks.id)?;
             rebuilt.names.insert((row.tenant, row.name.clone()), id);
-            rebuilt.due.extend(due(row, ticks));
+            reschedule(&mut rebuilt.due, row, NEVER, ticks.due);
             rebuilt.owned.add(row);
             holds(self.tenant_name(row.tenant).is_some(), || {
                 format!("schedule {id} has no owner")

@@ -1,5 +1,7 @@
 //! Tests of schedules. Each test acts as the leader and supplies the tick times.
 
+use std::collections::BTreeSet;
+
 use super::*;
 use crate::jobs::job::JobState;
 use crate::protocol::command::{AttemptOutcome, Command, TenantChanges};

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use super::row::{Step, StepSource};
-use super::table::Index;
 use crate::check::{holds, same};
 use crate::collections::refs::JobRef;
 use crate::core::Core;
@@ -29,9 +28,8 @@ impl Core {
 
     /// Checks the indexes of steps, that every open child is live, and that no suspended job has a satisfied wait.
     pub(crate) fn check_steps(&self) -> Result<(), String> {
-        let mut rebuilt = Index::default();
+        let rebuilt = self.steps.derived_index(self.meta.fair_timers_from);
         for row in self.steps.rows.iter() {
-            rebuilt.update(row, true);
             let (job, step) = (row.job, &row.step);
             let live = self.resident_number(job).map(|number| &self.jobs[number]);
             holds(

@@ -148,8 +148,8 @@ impl Core {
     }
 
     /// Completes the timer or times out the wait that is due first, and returns whether there was one.
-    pub(crate) fn complete_due_step(&mut self) -> bool {
-        let first = self.steps.first_timer(self.meta.clock_offset);
+    pub(crate) fn complete_due_step(&mut self, owner: TenantId) -> bool {
+        let first = self.steps.first_timer(owner, self.meta.clock_offset);
         let Some(key) = first.filter(|(at, _)| *at <= self.meta.now).map(|(_, key)| key.clone()) else {
             return false;
         };

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::row::{OrphanRow, Step, StepId, StepRow, StepSource};
+use crate::collections::timer_queue::TimerQueue;
 use crate::jobs::timer::replicated;
+use crate::jobs::timer::timer_owner;
 
 use crate::protocol::ids::{JobId, LogIndex, Name, TenantId, Timestamp};
 use crate::storage::rows::{Rows, Stored};
@@ -86,11 +88,13 @@ impl Totals {
 }
 
 /// The values that are derived from the steps' rows.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq)]
 pub(super) struct Index {
+    /// A copy of [`crate::MetaRow::fair_timers_from`].
+    fair_timers_from: LogIndex,
     totals: BTreeMap<JobId, Totals>,
     /// The pending steps that complete at a replicated time (first set) or at a wall-clock time (second set).
-    timers: [BTreeSet<(Timestamp, Key)>; 2],
+    timers: [TimerQueue<(Timestamp, Key)>; 2],
     /// The pending steps that wait for each event.
     events: BTreeMap<Topic, BTreeSet<Key>>,
     /// Each unfinished child job with a step that waits for it. A child has several such steps only if its parent was
@@ -133,7 +137,12 @@ impl Index {
         let (step, own) = (&row.step, Stored::key(row));
         if step.until != 0 {
             let timers = &mut self.timers[usize::from(step.waits_for_wall_clock())];
-            toggle(timers, (step.until, own.clone()), is_present);
+            let owner = timer_owner(self.fair_timers_from, row.tenant, step.index);
+            if is_present {
+                timers.insert(owner, (step.until, own.clone()));
+            } else {
+                timers.remove(owner, &(step.until, own.clone()));
+            }
         }
         match &step.source {
             StepSource::Event { name, key } => {
@@ -162,9 +171,18 @@ impl Step {
 }
 
 impl Steps {
-    pub(crate) fn restore(&mut self, row: StepRow) -> Result<(), String> {
-        self.index.update(&row, true);
-        self.rows.restore(row)
+    /// Derives the index from the restored rows.
+    pub(crate) fn rebuild_index(&mut self, fair_timers_from: LogIndex) {
+        self.index = self.derived_index(fair_timers_from);
+    }
+
+    pub(super) fn derived_index(&self, fair_timers_from: LogIndex) -> Index {
+        let mut index = Index {
+            fair_timers_from,
+            ..Index::default()
+        };
+        self.rows.iter().for_each(|row| index.update(row, true));
+        index
     }
 
     pub(super) fn get(&self, key: &Key) -> Option<&Step> {
@@ -215,17 +233,19 @@ impl Steps {
         self.totals(job).waits > 0
     }
 
-    /// Returns the pending step that is due first, and its replicated time.
-    pub(super) fn first_timer(&self, clock_offset: i64) -> Option<(Timestamp, &Key)> {
+    /// Returns an owner's pending step that is due first, and its replicated time.
+    pub(super) fn first_timer(&self, owner: TenantId, clock_offset: i64) -> Option<(Timestamp, &Key)> {
         let [relative, wall_clock] = &self.index.timers;
-        let relative = relative.first().map(|(at, key)| (*at, key));
-        let wall_clock = wall_clock.first().map(|(at, key)| (replicated(*at, clock_offset), key));
+        let relative = relative.first_of(owner).map(|(at, key)| (*at, key));
+        let wall_clock = wall_clock
+            .first_of(owner)
+            .map(|(at, key)| (replicated(*at, clock_offset), key));
         relative.into_iter().chain(wall_clock).min()
     }
 
-    /// Returns the replicated time at which the next timer completes or the next wait times out.
-    pub(crate) fn first_due(&self, clock_offset: i64) -> Option<Timestamp> {
-        self.first_timer(clock_offset).map(|(at, _)| at)
+    /// Returns the timers of the pending steps, with replicated and with wall-clock times.
+    pub(crate) fn timers(&self) -> &[TimerQueue<(Timestamp, Key)>; 2] {
+        &self.index.timers
     }
 
     /// Returns the pending steps that wait for an event.
@@ -256,13 +276,6 @@ impl Steps {
 
     pub(crate) fn memory_of(&self, job: JobId) -> u64 {
         self.totals(job).memory as u64
-    }
-
-    /// Returns the time and the job of the earliest wall-clock timer, or of the earliest of the other timers.
-    pub(crate) fn first_timer_in(&self, wall_clock: bool) -> Option<(Timestamp, JobId)> {
-        self.index.timers[usize::from(wall_clock)]
-            .first()
-            .map(|(at, key)| (*at, key.0))
     }
 
     /// Removes and returns all steps of a job.

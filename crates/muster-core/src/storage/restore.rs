@@ -147,7 +147,7 @@ impl Core {
                 Row::Settings(row) => core.settings.restore(row).map_err(RestoreError)?,
                 Row::Pause(row) => core.pauses.restore(row).map_err(RestoreError)?,
                 Row::HistoryQuota(row) => core.history_quotas.restore(row).map_err(RestoreError)?,
-                Row::Step(row) => core.steps.restore(row).map_err(RestoreError)?,
+                Row::Step(row) => core.steps.rows.restore(row).map_err(RestoreError)?,
                 Row::Orphan(row) => core.steps.orphans.restore(row).map_err(RestoreError)?,
                 Row::SqsQueue(row) => core.sqs.restore(row).map_err(RestoreError)?,
                 Row::SqsSweep(row) => core.sqs.sweeps.restore(row).map_err(RestoreError)?,
@@ -157,7 +157,7 @@ impl Core {
         let Some(meta) = sorted.meta else {
             return wrong("the counters row is missing");
         };
-        core.timers.set_offset(meta.clock_offset);
+        core.steps.rebuild_index(meta.fair_timers_from);
         core.meta = meta;
         for rule in &sorted.limits {
             core.dirty.limits.restored(rule.selector.clone());

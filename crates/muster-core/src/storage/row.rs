@@ -365,6 +365,8 @@ pub struct MetaRow {
     /// The version of the time zone rules with which the times of schedules were computed; empty until the first
     /// schedule is created.
     pub zone_rules: Name,
+    /// The log index from which new jobs and steps have their timers ordered by tenant; 0 if they do not yet.
+    pub fair_timers_from: LogIndex,
 }
 
 /// A worker session that was recently closed or lost.

@@ -254,6 +254,7 @@ fn meta() -> MetaRow {
         level: 2,
         clock_offset: 0,
         zone_rules: "2026a".into(),
+        fair_timers_from: 0,
     }
 }
 

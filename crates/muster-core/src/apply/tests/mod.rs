@@ -22,6 +22,7 @@ mod settings;
 mod shares;
 mod slots;
 mod system_limits;
+mod timers;
 mod views;
 
 use crate::testing::*;

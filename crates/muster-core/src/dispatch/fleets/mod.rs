@@ -12,6 +12,7 @@ use crate::jobs::timer::{Timer, Timers};
 use crate::protocol::command::WorkerClass;
 use crate::protocol::hash::FixedState;
 use crate::protocol::ids::{Millis, Timestamp};
+use crate::stats::ALL_TENANTS;
 use crate::storage::row::{Changes, FleetKey, FleetRow, Row, RowKey};
 
 /// The id of a fleet: the workers that serve the same tenants, queues and kinds. Ids are never reused.
@@ -106,7 +107,7 @@ impl Fleets {
             let since = fleet.row.idle_since;
             if since != 0 {
                 self.idle.remove(&(since, id));
-                timers.remove(&timer(since, id));
+                timers.remove(ALL_TENANTS, &timer(since, id));
                 self.change(id, |fleet| fleet.idle_since = 0);
             }
         }
@@ -140,7 +141,7 @@ impl Fleets {
         self.by_id.insert(id, fleet);
         if since != 0 {
             self.idle.insert((since, id));
-            timers.insert(timer(since, id));
+            timers.insert(ALL_TENANTS, timer(since, id));
         }
     }
 
@@ -155,7 +156,7 @@ impl Fleets {
         let since = now.max(1);
         self.change(id, |fleet| fleet.idle_since = since);
         self.idle.insert((since, id));
-        timers.insert(timer(since, id));
+        timers.insert(ALL_TENANTS, timer(since, id));
         if self.idle.len() > IDLE_FLEETS_MAX
             && let Some((_, oldest)) = self.idle.first().copied()
         {
@@ -168,7 +169,7 @@ impl Fleets {
         let Some(fleet) = self.by_id.remove(&id) else { return };
         let since = fleet.row.idle_since;
         self.idle.remove(&(since, id));
-        timers.remove(&timer(since, id));
+        timers.remove(ALL_TENANTS, &timer(since, id));
         self.by_key.remove(&fleet.row.key);
         self.marked_count -= usize::from(fleet.dirty);
         if fleet.written {

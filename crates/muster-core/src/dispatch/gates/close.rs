@@ -122,14 +122,15 @@ impl Core {
     }
 
     /// Fires the earliest limiter timer, which either lets the blocked jobs start again or removes an unused limiter.
-    pub(crate) fn open_due_gate(&mut self) {
-        let Some((_, key)) = self.dispatch.gates.timers.pop_first() else {
-            return;
+    /// Returns false if that timer is not due.
+    pub(crate) fn open_due_gate(&mut self) -> bool {
+        let (gates, now) = (&mut self.dispatch.gates, self.meta.now);
+        if gates.first_timer().is_none_or(|at| at > now) {
+            return false;
+        }
+        let Some(number) = gates.timers.pop_first().and_then(|(_, key)| gates.number(&key)) else {
+            return true;
         };
-        let Some(number) = self.dispatch.gates.number(&key) else {
-            return;
-        };
-        let now = self.meta.now;
         self.dispatch.gates[number].timer = 0;
         self.change_gate(number, |gate| {
             // If the gate is not closed, the timer was set for its removal, and its token bucket is full by now.
@@ -144,6 +145,7 @@ impl Core {
             }
         });
         self.drop_gate_if_unused(number);
+        true
     }
 
     /// Modifies a limiter, then updates its timer, its dirty flag and the indexes, and blocks or unblocks the jobs that
