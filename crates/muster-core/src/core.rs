@@ -28,7 +28,8 @@ use crate::jobs::live::Job;
 use crate::jobs::order::Order;
 use crate::jobs::timer::{Timers, first_due};
 use crate::long_running::Long;
-use crate::memory::{BacklogUse, MemoryBudget, TenantTotals};
+use crate::memory::{BacklogUse, MemoryBudget};
+use crate::memory::{Claim, Overhead};
 use crate::notes::Notes;
 use crate::protocol::command::TenantSettings;
 use crate::protocol::hash::Effects;
@@ -72,8 +73,7 @@ pub struct Core {
     pub(crate) orders: Slab<OrderRef, Order>,
     /// Maps a queue and an ordering key to the position in `orders` of the jobs that share that key.
     pub(crate) order_of: Table<(QueueRef, Name), OrderRef>,
-    /// The number of ordering keys that dead jobs hold.
-    pub(crate) held_orders: u64,
+
     /// The resident jobs. The other live jobs are in `cold`, and no other index in memory refers to them.
     pub(crate) jobs: Slab<JobRef, Job>,
     pub(crate) cold: Cold,
@@ -118,9 +118,7 @@ pub struct Core {
     pub(crate) job_bytes: u64,
     /// The part of `job_bytes` that the node has moved from the heap to memory-mapped files.
     pub(crate) paged: u64,
-    /// The memory used by the scheduler's lanes (groups of a tenant's jobs with the same routing and limits), by
-    /// tenant.
-    pub(crate) lane_memory: TenantTotals,
+    pub(crate) overhead: Overhead,
     pub(crate) dirty: Dirty,
     pub(crate) effects: Effects,
     pub(crate) entry: Entry,
@@ -140,6 +138,8 @@ pub(crate) struct Entry {
     /// Whether the jobs that are being created have already passed the check against the cluster's memory limit, so
     /// that it is not repeated.
     pub(crate) admitted: bool,
+    /// The purpose for which the jobs that are being checked request memory.
+    pub(crate) claim: Claim,
     /// The number of jobs enqueued so far in this log entry.
     pub(crate) accepted: u64,
     /// The number of jobs leased to workers so far in this log entry.
@@ -152,6 +152,11 @@ pub(crate) struct Entry {
     pub(crate) ended: usize,
     /// The total `load_size` of the jobs whose timers have fired in this entry.
     pub(crate) due_bytes: u64,
+    /// The size of the steps that signals and cancellations may have loaded in this entry, and of the copies of awaited
+    /// events.
+    pub(crate) bulk_bytes: u64,
+    /// The number and the size of the available jobs that were deferred or released in this entry.
+    pub(crate) moved: (u32, u64),
     /// The number of administrative requests applied in this entry.
     pub(crate) requests: u32,
     /// The number of schedules created and manual runs requested in this entry, from which their ids are derived.
@@ -213,7 +218,7 @@ impl Core {
             dispatch: Dispatch::default(),
             orders: Slab::default(),
             order_of: Table::default(),
-            held_orders: 0,
+
             jobs: Slab::default(),
             cold: Cold::default(),
             correlations: Correlations::default(),
@@ -253,7 +258,7 @@ impl Core {
             backlog: BacklogUse::default(),
             job_bytes: 0,
             paged: 0,
-            lane_memory: TenantTotals::default(),
+            overhead: Overhead::default(),
             dirty: Dirty::default(),
             effects: Effects::default(),
             entry: Entry::default(),
@@ -293,6 +298,11 @@ impl Core {
         if self.dispatch.has_work() || is_sweeping || self.steps.orphans.len() > 0 {
             return Some(self.meta.now);
         }
+        self.first_timer().into_iter().chain(self.next_deferral_check()).min()
+    }
+
+    /// Returns the time of the earliest timer on the log's clock. It can be too early if jobs are cold.
+    pub fn first_timer(&self) -> Option<Timestamp> {
         let offset = self.meta.clock_offset;
         let others = self.dispatch.first_timer().into_iter().chain(self.unique.first_end());
         let others = others

@@ -265,6 +265,11 @@ features! {
     FIFTH_RELEASE => {
         /// Tenants take turns at firing their timers.
         FairTimers,
+        /// Nodes also evict the first jobs of lanes, ordering keys that dead jobs hold, and the completed steps of pinned
+        /// jobs.
+        FullEviction,
+        /// A limit on memory, the backlog or a quota rejects new work, and only delays accepted work.
+        Pacing,
     }
 }
 

@@ -502,7 +502,7 @@ impl Raft {
 
     /// Returns true if this node has enough disk space and memory for more jobs.
     pub fn accepts_jobs(&self) -> bool {
-        self.0.store.room() == SpaceLevel::default() && self.memory().free() > 0
+        self.0.store.room() == SpaceLevel::default() && self.0.parts.memory.room_for_proposals() > 0
     }
 
     /// Returns the Muster version and the highest supported feature level that each member reported recently.

@@ -7,6 +7,8 @@ use crate::batch::Entrance;
 use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobSpec, JobState, Origin};
+use crate::level::Feature;
+use crate::memory::Claim;
 use crate::protocol::ids::LeaseId;
 use crate::protocol::reply::Refusal;
 
@@ -23,17 +25,17 @@ impl Core {
         reported: (LeaseId, u64),
     ) -> JobState {
         children.retain_mut(|child| self.adopt(number, child));
-        if let Some((at, refusal)) = self.as_growth_of(number, |core| core.first_refusal(&children, Some(number))) {
+        if let Some((at, refusal)) = self.as_children_of(number, |core| core.first_refusal(&children, Some(number))) {
             return self.end_attempt(
                 number,
-                refused(at, &refusal, &self.refusal_text(&refusal)),
+                refused(at, &refusal, &self.refusal_text(&refusal), self.has(Feature::Pacing)),
                 Some(reported),
             );
         }
         // Finish the parent first, because the children may need its quota or its unique key.
         let state = self.end_attempt(number, Ending::Succeeded(result), Some(reported));
         for child in children {
-            self.enqueue_admitted(child);
+            self.with_claim(Claim::Derived, |core| core.enqueue_admitted(child));
         }
         state
     }
@@ -67,7 +69,7 @@ impl Core {
     }
 }
 
-fn refused(at: usize, refusal: &Refusal, text: &str) -> Ending {
+fn refused(at: usize, refusal: &Refusal, text: &str, is_paced: bool) -> Ending {
     let error = JobError {
         class: CHILD_REFUSED.into(),
         message: format!("children[{at}]: {text}").into(),
@@ -76,6 +78,9 @@ fn refused(at: usize, refusal: &Refusal, text: &str) -> Ending {
     let retryable = match refusal {
         // These are not the job's fault, so the attempt does not count.
         Refusal::TenantSuspended { .. } | Refusal::MemoryFull(_) | Refusal::BacklogFull(_) => {
+            return Ending::Snoozed(0, error);
+        }
+        Refusal::QuotaExceeded { excess, .. } if is_paced && excess.retry_after != 0 => {
             return Ending::Snoozed(0, error);
         }
         Refusal::QuotaExceeded { excess, .. } => excess.retry_after != 0,
@@ -141,12 +146,12 @@ mod tests {
         bed.enqueue(job(2));
         bed.jobs_max(2);
         assert_eq!(
-            bed.end(1, with_children(vec![job(3), job(4)])),
-            ReportReply::Accepted(JobState::Retrying)
+            bed.end(1, with_children((10..14).map(job).collect())),
+            ReportReply::Accepted(JobState::Scheduled)
         );
-        let error = bed.row(1).error.unwrap();
+        let error = bed.row(1).returned.unwrap().why;
         assert!(
-            &*error.class == CHILD_REFUSED && error.message.starts_with("children[1]"),
+            &*error.class == CHILD_REFUSED && error.message.starts_with("children[3]"),
             "{error:?}"
         );
         bed.tick();

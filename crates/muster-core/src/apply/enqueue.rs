@@ -13,6 +13,7 @@ use crate::jobs::live::{Job, Persistence, RareFields};
 use crate::jobs::order::NO_ORDER;
 use crate::jobs::prefetch::{PREFETCH_GROUP, PREFETCH_MIN};
 use crate::level::Feature;
+use crate::memory::Claim;
 use crate::protocol::hash::{FixedState, fingerprint};
 use crate::protocol::ids::{JobId, Name};
 use crate::protocol::reply::{Enqueued, Refusal, Reply};
@@ -405,6 +406,7 @@ impl Core {
                 dirty: false,
                 charged_spec: 0,
                 is_pinned: false,
+                is_charged_as_running: false,
                 kept: if had_row {
                     Persistence::Row
                 } else {
@@ -430,6 +432,7 @@ impl Core {
         totals.enqueued += 1;
         self.chart(tenant, |counts| counts.enqueued += 1);
         self.count_enqueued(number);
+        self.defer_if_short(number, Claim::Derived);
         self.mark_tenant(tenant);
         Enqueued {
             job: id,

@@ -8,6 +8,7 @@ use crate::protocol::reply::{Refusal, Reply};
 impl Core {
     pub(crate) fn release_order(&mut self, tenant: Name, queue: Name, key: Name) -> Result<Reply, Refusal> {
         let tenant = self.tenant_number(&tenant)?;
+        self.load_held_order(tenant, &queue, &key);
         let queue = self.tenants[tenant].queues.get(&queue).copied();
         let order = queue.and_then(|queue| self.order_of.get(&(queue, key)).copied());
         let (Some(queue), Some(order)) = (queue, order) else {

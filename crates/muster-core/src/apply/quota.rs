@@ -4,9 +4,9 @@ use std::collections::HashMap;
 
 use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
-use crate::jobs::job::JobSpec;
+use crate::jobs::job::{JobSpec, Origin};
 use crate::level::Feature;
-use crate::memory::Demand;
+use crate::memory::{Claim, Demand};
 use crate::protocol::hash::FixedState;
 use crate::protocol::ids::Timestamp;
 use crate::protocol::reply::Refusal;
@@ -20,7 +20,7 @@ pub(super) struct Planned {
     quotas: HashMap<TenantRef, (QuotaUse, (u64, u64)), FixedState>,
     demand: Demand,
     /// The memory that is freed by a job that finishes just before the new jobs are accepted.
-    freed: u64,
+    freed: Demand,
 }
 
 impl Core {
@@ -35,10 +35,10 @@ impl Core {
         let owner = &self.tenants[tenant];
         let freed = instead_of.map_or(0, |number| self.jobs[number].spec.memory());
         self.check_memory(owner.row.id, self.demand_of(owner.row.id, spec).less(freed))?;
-        let quota = &owner.row.settings.quota;
-        if quota.is_unbounded() {
+        if owner.row.settings.quota.is_unbounded() {
             return Ok(());
         }
+        let quota = self.quota_for(tenant, spec);
         let mut used = owner.quota_use();
         if let Some(number) = instead_of {
             used.jobs -= 1;
@@ -62,11 +62,11 @@ impl Core {
     ) -> Result<(), Refusal> {
         let owner = &self.tenants[tenant];
         planned.demand = planned.demand + self.demand_of(owner.row.id, spec);
-        self.check_memory(owner.row.id, planned.demand.less(planned.freed))?;
-        let quota = &owner.row.settings.quota;
-        if quota.is_unbounded() {
+        self.check_memory(owner.row.id, planned.demand - planned.freed)?;
+        if owner.row.settings.quota.is_unbounded() {
             return Ok(());
         }
+        let quota = self.quota_for(tenant, spec);
         let (used, own) = planned
             .quotas
             .entry(tenant)
@@ -79,6 +79,21 @@ impl Core {
             tenant: owner.row.name.clone(),
             excess,
         })
+    }
+
+    /// Returns the quota for a job. Follow-up jobs and the jobs of an awaited event may use twice the tenant's quota,
+    /// because the jobs that fill it cannot finish without them.
+    fn quota_for(&self, tenant: TenantRef, spec: &JobSpec) -> Quota {
+        let quota = self.tenants[tenant].row.settings.quota;
+        let is_needed = matches!(spec.origin, Origin::Parent | Origin::Event) && spec.parent_step().is_none();
+        if self.entry.claim == Claim::New || !is_needed {
+            return quota;
+        }
+        Quota {
+            jobs_max: quota.jobs_max.saturating_mul(2),
+            bytes_max: quota.bytes_max.saturating_mul(2),
+            ..quota
+        }
     }
 
     /// Returns the bytes that a job will count towards its tenant's quota once it is accepted, including a retained
@@ -99,10 +114,20 @@ impl Core {
         used.jobs -= 1;
         used.bytes -= job.spec.bytes() + self.steps.bytes_of(job.spec.id);
         let member = job.spec.member().filter(|_| self.has(Feature::ColdJobs));
+        let results = member.map_or(0, |member| self.share_of_parent_results(member));
+        let size = job.spec.memory_as_child() + results;
+        let freed = match self.entry.claim {
+            Claim::New => Demand::carried(size),
+            _ => Demand {
+                memory: if job.is_pinned { size } else { 0 },
+                backlog: 0,
+                growth: size,
+            },
+        };
         Planned {
             quotas: HashMap::from_iter([(tenant, (used, (0, 0)))]),
             demand: Demand::default(),
-            freed: job.spec.memory_as_child() + member.map_or(0, |member| self.share_of_parent_results(member)),
+            freed,
         }
     }
 

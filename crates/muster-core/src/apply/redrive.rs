@@ -6,6 +6,7 @@ use crate::core::Core;
 use crate::dead::RedriveId;
 use crate::jobs::job::{JobSpec, JobState, Origin};
 use crate::level::Feature;
+use crate::memory::Claim;
 use crate::protocol::ids::JobId;
 use crate::protocol::reply::{Enqueued, Refusal};
 
@@ -30,7 +31,12 @@ impl Core {
         spec.origin = Origin::Redrive;
         self.load_key_holders(tenant, &spec);
         self.yield_unique_key(tenant, &mut spec, from);
-        let enqueued = self.enqueue_from(spec, Some(from))?;
+        let claim = if self.is_exempt_from_quota(tenant, &spec, Some(from)) {
+            Claim::Progress
+        } else {
+            Claim::New
+        };
+        let enqueued = self.with_claim(claim, |core| core.enqueue_from(spec, Some(from)))?;
         if !enqueued.existed {
             self.count_redriven(by);
         }

@@ -12,7 +12,6 @@ use crate::jobs::finish::LastReport;
 use crate::jobs::job::{JobError, JobState};
 use crate::jobs::prefetch::PREFETCH_GROUP;
 use crate::level::Feature;
-use crate::memory::Growth;
 use crate::protocol::command::{AttemptOutcome, AttemptReport};
 use crate::protocol::hash;
 use crate::protocol::ids::{LeaseId, LogIndex, Millis, Name, NodeId, SessionId};
@@ -246,10 +245,17 @@ impl Core {
         mut ending: Ending,
         reported: Option<(LeaseId, u64)>,
     ) -> JobState {
-        if !self.may_grow(number, Growth::Optional) {
-            let is_backlog = !self.is_memory_exhausted() && self.check_growth(number, Growth::Optional, 1).is_err();
-            ending.shorten_error(if is_backlog { "backlog" } else { "memory" });
+        if let Some(resource) = self.error_truncation(number) {
+            ending.shorten_error(resource);
         }
+        if let Ending::Failed {
+            error, retryable: true, ..
+        } = &ending
+            && self.is_starved(self.jobs[number].spec.id)
+        {
+            ending = Ending::Snoozed(0, error.clone());
+        }
+        let tenant = self.tenant_of_job(number);
         let learn = matches!(
             ending,
             Ending::Succeeded(_) | Ending::Failed { .. } | Ending::Cancelled | Ending::Suspended { .. }
@@ -278,6 +284,10 @@ impl Core {
         });
         let state = self.after_attempt(number, ending, reported);
         self.forget_lease(id);
+        if !state.is_terminal() {
+            self.shrink_if_short(number);
+        }
+        self.resume_starts(tenant);
         state
     }
 

@@ -19,6 +19,7 @@ pub use command::{BatchChange, BatchChanged, BatchCommand, NewBatch};
 pub use row::{BatchCounts, BatchJob, BatchRow, Callback, Entrance, Occasion, Sweep};
 
 use crate::core::Core;
+use crate::memory::TenantTotals;
 use crate::protocol::ids::{JobId, Millis, TenantId, Timestamp};
 use crate::storage::rows::Rows;
 
@@ -27,6 +28,8 @@ const RETENTION_SUCCEEDED: Millis = 24 * 3_600_000;
 const RETENTION_UNSUCCESSFUL: Millis = 14 * RETENTION_SUCCEEDED;
 /// The bytes of memory that a batch of jobs uses, excluding its jobs and callbacks.
 const BATCH_MEMORY: u64 = 640;
+/// The memory that is reserved for a callback, whose job may need a queue and a lane of its own.
+const CALLBACK_RESERVE: u64 = 1_024;
 
 type Key = (TenantId, JobId);
 
@@ -45,7 +48,8 @@ struct Index {
     leaving: BTreeSet<(Timestamp, Key)>,
     /// Batches whose cancellation has not reached all of their jobs yet.
     sweeping: BTreeSet<Key>,
-    memory: u64,
+    memory: TenantTotals,
+    reserved: TenantTotals,
 }
 
 /// The batches of one tenant.
@@ -55,15 +59,14 @@ struct TenantBatches {
     tree: BTreeSet<(Option<JobId>, JobId)>,
     /// Finished batches, ordered by finish time.
     ended: BTreeSet<(Timestamp, JobId)>,
-    memory: u64,
 }
 
 impl Index {
     fn add(&mut self, row: &BatchRow) {
         let (key, owned) = ((row.tenant, row.id), self.tenants.entry(row.tenant).or_default());
         owned.tree.insert((row.parent(), row.id));
-        owned.memory += memory(row);
-        self.memory += memory(row);
+        self.memory.add(row.tenant, memory(row));
+        self.reserved.add(row.tenant, reserved(row));
         if row.ended_at != 0 {
             owned.ended.insert((row.ended_at, row.id));
             self.leaving.insert((leaves_at(row), key));
@@ -77,11 +80,11 @@ impl Index {
         let (key, owned) = ((row.tenant, row.id), self.tenants.entry(row.tenant).or_default());
         owned.tree.remove(&(row.parent(), row.id));
         owned.ended.remove(&(row.ended_at, row.id));
-        owned.memory -= memory(row);
         if owned.tree.is_empty() {
             self.tenants.remove(&row.tenant);
         }
-        self.memory -= memory(row);
+        self.memory.remove(row.tenant, memory(row));
+        self.reserved.remove(row.tenant, reserved(row));
         self.leaving.remove(&(leaves_at(row), key));
         self.sweeping.remove(&key);
     }
@@ -89,6 +92,14 @@ impl Index {
 
 fn memory(row: &BatchRow) -> u64 {
     BATCH_MEMORY + row.callbacks.iter().map(|callback| callback.job.memory()).sum::<u64>()
+}
+
+fn reserved(row: &BatchRow) -> u64 {
+    let pending = row
+        .callbacks
+        .iter()
+        .filter(|callback| callback.made.is_none() && row.ended_at == 0);
+    pending.count() as u64 * CALLBACK_RESERVE
 }
 
 fn leaves_at(row: &BatchRow) -> Timestamp {
@@ -106,12 +117,13 @@ impl Batches {
         self.rows.restore(row)
     }
 
-    pub(crate) fn memory(&self) -> u64 {
-        self.index.memory
+    pub(crate) fn memory(&self) -> &TenantTotals {
+        &self.index.memory
     }
 
-    pub(crate) fn memory_of(&self, tenant: TenantId) -> u64 {
-        self.index.tenants.get(&tenant).map_or(0, |owned| owned.memory)
+    /// Returns the memory that is reserved for the callbacks of unfinished batches.
+    pub(crate) fn reserved(&self) -> &TenantTotals {
+        &self.index.reserved
     }
 
     /// Returns whether a cancelled batch still has jobs to cancel, and therefore needs another `Tick` command.

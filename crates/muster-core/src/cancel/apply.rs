@@ -14,8 +14,16 @@ use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{JobId, Millis, Name, Timestamp};
 use crate::protocol::reply::{Event, Refusal, Reply};
 use crate::ranges::{CANCELS_MAX, GRACES_MAX, check_cancel_grace};
+use crate::step::OrphanRow;
 use crate::storage::stored_text::worded;
 use crate::tenants::limit::LimitLevel;
+
+impl Job {
+    /// Returns whether the job is waiting for the log entry that completes its cancellation.
+    pub(crate) fn awaits_cancellation(&self) -> bool {
+        self.cancel_asked && self.run.is_none()
+    }
+}
 
 impl Core {
     pub(crate) fn cancel(&mut self, tenant: &Name, id: JobId, grace: Option<Millis>) -> Result<JobState, Refusal> {
@@ -34,6 +42,9 @@ impl Core {
     pub(crate) fn cancel_live(&mut self, tenant: TenantRef, number: JobRef, grace: Option<Millis>) -> JobState {
         let job = &self.jobs[number];
         if job.state != JobState::Running {
+            if self.postpone_cancellation(tenant, number) {
+                return JobState::Running;
+            }
             self.end_job(number, JobState::Cancelled, Bytes::new(), None);
             return JobState::Cancelled;
         }
@@ -59,6 +70,26 @@ impl Core {
             }
         }
         JobState::Running
+    }
+
+    /// Blocks a waiting job and leaves its cancellation to a later log entry, if this entry cannot load its steps. For the
+    /// caller, it is like a running job that has been asked to stop. Returns false if the job can be cancelled at once.
+    fn postpone_cancellation(&mut self, tenant: TenantRef, number: JobRef) -> bool {
+        let job = &self.jobs[number];
+        let (id, lane, waited) = (job.spec.id, job.lane, job.state == JobState::Available);
+        // Another enqueue could still be merged into a job that has a unique key and has never waited.
+        let accepts_merges = job.spec.unique().is_some() && !self.steps.has_waits(id);
+        if self.admit_bulk(tenant, job.pinned_saved_work()).is_ok() || accepts_merges {
+            if std::mem::take(&mut self.jobs[number].cancel_asked) {
+                self.steps.orphans.remove(&id);
+            }
+            return false;
+        }
+        self.take_deadline(number);
+        self.move_job(number, JobState::Blocked, |job| job.cancel_asked = true);
+        self.lane_changed(id, lane, lane, waited);
+        self.steps.orphans.insert(OrphanRow { job: id });
+        true
     }
 
     /// Returns the cancellation grace period of the job's kind, or else that of its queue.
@@ -164,7 +195,10 @@ impl Core {
         let Some(next) = job.spec.extras.as_ref().and_then(|extras| extras.on_cancel.as_deref()) else {
             return;
         };
-        let has_started = job.rare.as_ref().is_some_and(|rare| !rare.past.is_empty());
+        let has_started = job
+            .rare
+            .as_ref()
+            .is_some_and(|rare| !rare.past.is_empty() || (rare.last_report.is_some() && self.has(Feature::Pacing)));
         if has_started || !self.treats_as_replay(&job.spec) {
             let mut next = next.clone();
             self.inherit_replay_mark(&job.spec, &mut next);

@@ -48,6 +48,7 @@ impl Core {
         self.check_workflows()?;
         self.check_batches(self.check_cold()?)?;
         self.check_backlog()?;
+        self.check_accounts()?;
         self.check_waits()?;
         self.check_steps()?;
         self.event_rules.check()?;
@@ -112,15 +113,16 @@ impl Core {
             )?;
             let route = &self.dispatch.routes().get(lane.route).key;
             let spec = &job.spec;
+            let has_requirements = route.labels == spec.options.required_labels
+                && route.preferred == spec.options.preferred_labels
+                && lane.limits == spec.options.limits;
             let alike = route.queue == spec.queue
                 && route.kind == spec.kind
                 && route.version == spec.schema_version
-                && route.labels == spec.options.required_labels
-                && route.preferred == spec.options.preferred_labels
+                && (has_requirements || lane.shortage().is_some())
                 && route.slots == spec.options.slots
                 && lane.slots == spec.options.slots
                 && lane.line == self.line_of(lane.queue)
-                && lane.limits == spec.options.limits
                 && tenant.row.name == spec.tenant;
             holds(alike, || format!("job {id} is in the wrong lane"))?;
         }

@@ -67,7 +67,7 @@ impl Core {
         })?;
         same(
             "held ordering keys",
-            self.held_orders as usize,
+            (self.overhead.held_orders - self.cold.held_orders) as usize,
             held.values().map(BTreeSet::len).sum(),
         )?;
         for (number, queue) in self.queues.iter() {

@@ -120,6 +120,15 @@ impl BufferedStore {
         })
     }
 
+    /// Returns the decoded values in a range, in order of key.
+    pub(super) fn values<T: DeserializeOwned>(
+        &self,
+        range: Range<Vec<u8>>,
+    ) -> impl Iterator<Item = Result<T, ColdError>> {
+        self.scan(range, Direction::Ascending)
+            .map(|entry| self.decode(&entry?.1))
+    }
+
     /// Sets the value of a key, or deletes the key if `value` is `None`.
     pub(super) fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
         self.pending_bytes += ENTRY_MEMORY + key.capacity() + value.as_ref().map_or(0, Vec::capacity);

@@ -3,38 +3,58 @@
 use super::buffer::encode;
 use super::record::{IndexEntries, Record, RecordId};
 use super::summary::{ColdLane, ColdTotals};
-use crate::collections::refs::{JobRef, LaneRef};
+use crate::collections::refs::{JobRef, LaneRef, OrderRef};
 use crate::core::Core;
-use crate::jobs::job::JobState;
 use crate::jobs::order::NO_ORDER;
+use crate::level::Feature;
 
 impl Core {
     /// Returns whether the invariants permit the eviction of a job.
-    pub(super) fn may_evict(&self, number: JobRef) -> bool {
+    fn may_evict(&self, number: JobRef) -> bool {
         let job = &self.jobs[number];
-        if job.is_pinned {
+        if job.is_pinned || job.run.is_some() {
             return false;
         }
         let (spec, lane) = (&job.spec, &self.dispatch.lanes()[job.lane]);
-        if job.state == JobState::Available {
-            let is_shut_for_job = |(gate, _)| self.dispatch.gates()[gate].shut_for == Some(spec.id);
-            if lane.is_among_first(spec.priority, job.place(number), 1) || self.gates_of(lane).any(is_shut_for_job) {
-                return false;
-            }
+        if !self.has(Feature::FullEviction) && self.stays_resident_in_release_0_4(number) {
+            return false;
         }
         if job.order != NO_ORDER {
             // The first job leaves last, together with its ordering key.
             let order = &self.orders[job.order];
             let is_first = order.line.first().is_some_and(|(.., first)| first == number);
-            if is_first && (order.line.len() > 1 || order.held.is_some()) {
+            if is_first && order.line.len() > 1 {
                 return false;
             }
         }
         !self.has_key_successor(lane.tenant, spec) && (job.rare.is_none() || !self.steps.shares_child(spec.id))
     }
 
-    /// Evicts a job for which `may_evict` is true.
-    pub(super) fn evict(&mut self, number: JobRef) {
+    /// Evicts a job, or else its completed steps. Returns false if neither is possible.
+    pub(super) fn try_evict(&mut self, number: JobRef) -> bool {
+        if !self.may_evict(number) {
+            return self.try_evict_steps(number);
+        }
+        self.evict(number);
+        true
+    }
+
+    /// Evicts an ordering key if it is held and has no jobs, and returns whether it did.
+    pub(super) fn try_evict_order(&mut self, number: OrderRef) -> bool {
+        let is_evictable = self.has(Feature::FullEviction) && self.orders[number].line.len() == 0;
+        if is_evictable {
+            self.evict_held_order(number, self.order_view(&self.orders[number]));
+        }
+        is_evictable
+    }
+
+    fn evict(&mut self, number: JobRef) {
+        self.load_steps(number);
+        let held = self
+            .orders
+            .get(self.jobs[number].order)
+            .filter(|order| order.held.is_some() && order.line.len() == 1);
+        let held = held.map(|order| self.order_view(order));
         let Some(job) = self.unload_job(number) else { return };
         let (id, tenant) = (job.spec.id, self.dispatch.lanes()[job.lane].tenant);
         self.known.remove(id, number.into());
@@ -42,6 +62,7 @@ impl Core {
             self.keys.remove(&(tenant, key.clone()));
         }
         self.unique.evict_holder(tenant, &job);
+        self.set_shut_lane(id, job.lane);
         let (notes, steps) = match job.rare {
             Some(_) => (self.notes.take_all(id), self.steps.take_all(id)),
             None => Default::default(),
@@ -64,7 +85,10 @@ impl Core {
         self.recharge_cold_lane(job.lane);
         if let Some(at) = entries.order {
             self.change_order_summary(job.order, |list| list.insert(at));
-            self.drop_order_if_idle(job.order);
+            match held {
+                Some(view) => self.evict_held_order(job.order, view),
+                None => self.drop_order_if_idle(job.order),
+            }
         }
         for (id, at) in entries.timers {
             self.cold.timers.change(id, |list| list.entries.insert(at));

@@ -19,6 +19,7 @@ use crate::stats::ALL_TENANTS;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tag {
     Record = 0x01,
+    Steps = 0x02,
     Summary = 0x10,
     LaneSummary = 0x11,
     Id = 0x12,
@@ -26,11 +27,15 @@ pub(super) enum Tag {
     Timer = 0x14,
     TenantTimer = 0x15,
     TimerSummary = 0x16,
+    QueueSummary = 0x17,
+    StepsSummary = 0x18,
     IdempotencyKey = 0x20,
     UniqueKey = 0x21,
     Order = 0x22,
     Correlation = 0x23,
     Parent = 0x24,
+    HeldOrder = 0x25,
+    OrderHolder = 0x26,
 }
 
 /// A group of keys with the same access pattern, which a store should keep apart from the others.
@@ -91,6 +96,10 @@ impl SortKey {
 
     pub(super) fn new(at: Timestamp, sequence: u64) -> Self {
         Self(at, 0, sequence)
+    }
+
+    pub(crate) fn time_and_sequence(self) -> (Timestamp, u64) {
+        (self.0, self.2)
     }
 
     pub(super) fn of_step(at: Timestamp, job: JobId) -> Self {
@@ -209,4 +218,39 @@ pub(super) fn correlation(tenant: TenantId, hash: u64) -> Vec<u8> {
 /// Returns the key of the job that has a pending step for `child`.
 pub(super) fn parent_of(child: JobId) -> Vec<u8> {
     Tag::Parent.key(&[&child])
+}
+
+pub(super) fn held_order(tenant: TenantId, queue: &Name, key: &Name) -> Vec<u8> {
+    Tag::HeldOrder.key(&[&tenant, queue, key])
+}
+
+/// Returns the range of a queue's held ordering keys that are greater than `after`.
+pub(super) fn held_orders(tenant: TenantId, queue: &Name, after: &Name) -> Range<Vec<u8>> {
+    let mut range = held_order(tenant, queue, after)..Tag::HeldOrder.key(&[&tenant, queue]);
+    range.start.push(0);
+    // UTF-8 never contains this byte.
+    range.end.push(u8::MAX);
+    range
+}
+
+/// Returns the key of the entry that exists if a dead job holds a cold ordering key.
+pub(super) fn order_holder(tenant: TenantId, job: JobId) -> Vec<u8> {
+    Tag::OrderHolder.key(&[&tenant, &job])
+}
+
+/// Returns the range of the entries for all of a tenant's dead jobs that hold cold ordering keys.
+pub(super) fn order_holders(tenant: TenantId) -> Range<Vec<u8>> {
+    Tag::OrderHolder.key(&[&tenant])..Tag::OrderHolder.key(&[&TenantId(tenant.0 + 1)])
+}
+
+pub(super) fn queue_summary(tenant: TenantId, queue: &Name) -> Vec<u8> {
+    Tag::QueueSummary.key(&[&tenant, queue])
+}
+
+pub(super) fn steps(job: JobId, part: u32) -> Vec<u8> {
+    Tag::Steps.key(&[&job, &part])
+}
+
+pub(super) fn steps_summary(job: JobId) -> Vec<u8> {
+    Tag::StepsSummary.key(&[&job])
 }

@@ -6,7 +6,7 @@ use super::key::{self, SortKey, TimerList, TimerSet};
 use super::record::RecordId;
 use super::required;
 use super::store::{ColdError, Direction};
-use crate::collections::refs::{LaneRef, OrderRef};
+use crate::collections::refs::{JobRef, LaneRef, OrderRef};
 use crate::core::Core;
 use crate::jobs::job::Priority;
 use crate::jobs::timer::replicated;
@@ -96,6 +96,14 @@ impl Core {
                 self.batch_size(&cold.levels[priority as usize], self.cold.lanes.len()),
             );
         }
+    }
+
+    /// Returns the job that starts next in a lane, and loads it if it is cold.
+    pub(crate) fn load_next_job(&mut self, number: LaneRef, aging: Millis) -> Option<JobRef> {
+        if self.dispatch.lanes()[number].cold.is_some() {
+            self.load_lane_front(number, self.dispatch.lanes()[number].next(aging)?.1);
+        }
+        self.dispatch.lanes()[number].first(aging).map(|(_, job)| job)
     }
 
     /// Loads the next jobs of an ordering key if one of them may be first. Called after a job has left the key.
@@ -260,7 +268,9 @@ impl Core {
         if let ListId::Timers(id) = id
             && !records.is_empty()
         {
-            self.cold.timers.change(id, |list| list.searched_since = None);
+            self.cold
+                .timers
+                .change(id, |list| list.searched_since = Some(self.meta.now));
         }
         let mut records = records.into_iter();
         for at in positions {

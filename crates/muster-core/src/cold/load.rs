@@ -36,8 +36,11 @@ impl Core {
             || (self.may_be_cold(id) && required(self.cold.store.get(&key::id(id))).is_some())
     }
 
-    /// Loads the jobs that hold the idempotency key and the unique key of a new job.
+    /// Loads the jobs that hold the idempotency key and the unique key of a new job, and its ordering key if it is held.
     pub(crate) fn load_key_holders(&mut self, tenant: TenantRef, spec: &JobSpec) {
+        if let Some(ordering) = spec.ordering.as_ref().filter(|_| self.cold.held_orders > 0) {
+            self.load_held_order(tenant, &spec.queue, &ordering.key);
+        }
         if self.cold.has_jobs_of(tenant) {
             for key in self.key_holder_entries(tenant, spec).into_iter().flatten() {
                 self.load_by_key(&key);

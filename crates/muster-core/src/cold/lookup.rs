@@ -16,6 +16,7 @@ use crate::jobs::correlation::correlation_hash;
 use crate::jobs::job::{JobRow, JobSpec, JobState};
 use crate::protocol::ids::{JobId, TenantId};
 use crate::protocol::query::{Acceptance, JobFilter};
+use crate::step::Step;
 
 /// The result of a query that may need to read cold jobs. It reflects the state at the time of the query, whenever it
 /// is resolved.
@@ -70,6 +71,16 @@ impl Core {
 
     /// Returns a live job with its logs and steps.
     pub fn job(&self, id: JobId) -> Lookup<Option<Arc<JobRow>>> {
+        if let Some(&cold) = self.steps.cold.get(&id)
+            && let Some(mut row) = self.resident_job(id)
+        {
+            return self.defer(move |store| {
+                let steps = &mut Arc::make_mut(&mut row).steps;
+                steps.extend(store.steps(id, cold.parts)?.steps);
+                steps.sort_by_key(Step::recorded);
+                Ok(Some(row))
+            });
+        }
         if !self.may_be_cold(id) {
             return Lookup::Ready(self.resident_job(id));
         }
@@ -159,6 +170,15 @@ impl Core {
 
     /// Returns the checkpoint that an attempt of a live job has saved, which is empty if there is none.
     pub fn checkpoint_of(&self, id: JobId) -> Lookup<Bytes> {
+        if let Some(&cold) = self.steps.cold.get(&id) {
+            return self.defer(move |store| {
+                Ok(store
+                    .steps(id, cold.parts)?
+                    .checkpoint
+                    .map(|row| row.data)
+                    .unwrap_or_default())
+            });
+        }
         if !self.may_be_cold(id) {
             return Lookup::Ready(self.resident_checkpoint(id));
         }

@@ -5,7 +5,8 @@
 //!
 //! 1. A live job is either resident or cold, both in memory and in each checkpoint.
 //! 2. A cold job never changes. `apply` *loads* it first, and nothing is evicted during a log entry.
-//! 3. The first job of each lane and priority is resident, and so is the first job of each ordering key in memory.
+//! 3. The first job of each ordering key in memory is resident. The first job of each lane and priority is resident,
+//!    or is at the lower bound of its cold list.
 //! 4. A failed read stops the node. It never means that a job does not exist.
 //!
 //! Evicting and loading only move index entries. They change no job count and emit no event.
@@ -13,6 +14,7 @@
 
 mod buffer;
 mod evict;
+mod held_orders;
 mod key;
 mod lists;
 mod load;
@@ -20,6 +22,7 @@ mod lookup;
 mod policy;
 mod read_ahead;
 mod record;
+mod steps;
 mod store;
 mod summary;
 #[cfg(test)]
@@ -35,9 +38,12 @@ pub use key::ColdFamily;
 pub(crate) use lists::ColdList;
 pub use lookup::Lookup;
 pub use policy::Eviction;
+pub(crate) use policy::FEW_LANES;
 pub use store::{ColdEntries, ColdError, ColdStore, Direction, MemoryColdStore};
-pub(crate) use summary::{ColdLane, ColdTotals};
+pub(crate) use summary::{COLD_LANE_MEMORY, ColdLane, ColdTotals};
 pub use twins::EvictingTwins;
+#[cfg(test)]
+pub(crate) use twins::Twin;
 pub use verify::verify_cold_jobs;
 
 use crate::collections::refs::{LaneRef, TenantRef};
@@ -69,6 +75,14 @@ pub(crate) struct Cold {
     /// The key ranges of index entries that are likely to be loaded next, and the number of entries in each.
     upcoming: Vec<(std::ops::Range<Vec<u8>>, usize)>,
     pub(crate) timers: timers::ColdTimers,
+    /// The same position in the table of ordering keys.
+    orders_from: u32,
+    /// The number of held ordering keys that are cold.
+    pub(crate) held_orders: u64,
+    /// The memory that the cold steps of pinned jobs would use.
+    pub(crate) steps_memory: u64,
+    /// The evictable memory beyond its target that the last eviction left.
+    pub(crate) unevicted: u64,
     evictions: u64,
     loads: u64,
 }
@@ -122,6 +136,11 @@ impl Core {
             evictions: self.cold.evictions,
             loads: self.cold.loads,
         }
+    }
+
+    /// Returns whether `apply` may have to read from the disk.
+    pub fn has_cold_state(&self) -> bool {
+        !self.cold.is_empty() || self.cold.held_orders > 0 || self.cold.steps_memory > 0
     }
 
     /// Returns the approximate size of the cold jobs that were loaded since the last checkpoint, and of the paged payloads

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::buffer::{BufferedStore, ColdChanges, encode};
 use super::key::{self, Tag};
 use super::lists::ColdList;
-use super::store::{ColdError, ColdStore, Direction};
+use super::store::{ColdError, ColdStore};
 use super::timers::ColdTimers;
 use crate::collections::refs::{LaneRef, OrderRef, TenantRef};
 use crate::core::Core;
@@ -20,7 +20,7 @@ use crate::step::Step;
 use crate::tenants::limit::JobLimits;
 
 /// The memory of the summary of a lane that has cold jobs, in bytes.
-const COLD_LANE_MEMORY: u64 = 448;
+pub(crate) const COLD_LANE_MEMORY: u64 = 448;
 
 /// The summary of all cold jobs.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -123,8 +123,7 @@ impl BufferedStore {
     }
 
     pub(super) fn lane_summaries(&self) -> impl Iterator<Item = Result<LaneSummary, ColdError>> {
-        let entries = self.scan(Tag::LaneSummary.range(), Direction::Ascending);
-        entries.map(|entry| self.decode(&entry?.1))
+        self.values(Tag::LaneSummary.range())
     }
 }
 
@@ -182,6 +181,15 @@ impl Core {
             self.restore_cold_lane(lane, cold);
             self.recharge_cold_lane(lane);
         }
+        for job in self.jobs_of_shut_gates() {
+            if let Some(lane) = store
+                .find(&key::id(job))?
+                .and_then(|record| self.cold.lanes.get(&record.lane))
+            {
+                self.set_shut_lane(job, *lane);
+            }
+        }
+        self.restore_cold_orders(&store)?;
         self.cold.store = store;
         let orders: Vec<OrderRef> = self.orders.iter().map(|(order, _)| order).collect();
         orders.into_iter().try_for_each(|order| self.read_order_summary(order))
@@ -209,9 +217,10 @@ impl Core {
         key::order(queue.tenant.id(), &queue.name, &order.key)
     }
 
-    /// Finds the cold jobs of an ordering key that has just entered memory.
+    /// Finds the cold jobs and the holder of an ordering key that has just entered memory.
     pub(crate) fn attach_cold_jobs(&mut self, order: OrderRef) {
         super::required(self.read_order_summary(order));
+        self.attach_holder(order);
     }
 
     fn read_order_summary(&mut self, order: OrderRef) -> Result<(), ColdError> {

@@ -66,7 +66,7 @@ fn with_every_index(id: u128) -> JobSpec {
 }
 
 #[test]
-fn only_the_first_job_stays_resident_and_a_drain_leaves_only_the_summary() {
+fn no_job_stays_resident_and_a_drain_leaves_only_the_summary() {
     let mut twin = evicted(&harness_with((1..=20).map(with_every_index)));
     let core = &twin.core;
     assert_eq!(
@@ -77,10 +77,10 @@ fn only_the_first_job_stays_resident_and_a_drain_leaves_only_the_summary() {
             core.known.len(),
             core.timers.queues[0].of(TENANT).count()
         ],
-        [1; 5]
+        [0; 5]
     );
-    assert_eq!(core.cold_stats().jobs, 19);
-    assert!(core.memory() < core.replicated_memory() / 5);
+    assert_eq!(core.cold_stats().jobs, 20);
+    assert!(core.memory() < core.backlog_bytes() / 5);
 
     (1..=20).rev().for_each(|id| apply(&mut twin.core, cancel(id)));
     twin.restart().unwrap();
@@ -113,9 +113,9 @@ fn batch_of_large_jobs_is_bounded_in_bytes_and_larger_jobs_are_pinned() {
         spec
     };
     let mut twin = evicted(&harness_with((1..=50).map(sized)));
-    assert_eq!(twin.core.cold_stats().jobs, 48);
+    assert_eq!(twin.core.cold_stats().jobs, 49);
     apply(&mut twin.core, cancel(1));
-    assert_eq!(twin.core.cold_stats().loads, 32);
+    assert_eq!(twin.core.cold_stats().loads, 33);
 }
 
 #[test]
@@ -308,7 +308,7 @@ fn conflict_with_a_cold_job_is_found_without_loading_it() {
 fn jobs_with_their_own_limit_keys_count_towards_their_tenants_memory() {
     let core = harness_with((1..=100).map(|id| with_keys(job(id), &[&id.to_string()]))).core;
     assert!(core.memory_of(TENANT) > core.backlog_bytes());
-    assert!(core.evictable_memory() < core.backlog_bytes() / 5);
+    assert_eq!(core.evictable_memory(), core.backlog_bytes());
 }
 
 #[test]
@@ -337,13 +337,14 @@ fn explained_position_is_exact_or_marked_as_a_minimum() {
     let bed = harness_with((1..=10).map(job));
     let position = |id| {
         let mut core = evicted(&bed).core;
+        core.load_job(JobId(1));
         core.load_job(JobId(id));
         let position = core.explain(TENANT, JobId(id)).unwrap().position.unwrap();
         (position.before, position.is_minimum, position.available)
     };
     assert_eq!(
         [1, 2, 5, 10].map(position),
-        [(0, false, 10), (1, false, 10), (1, true, 10), (9, false, 10)]
+        [(0, false, 10), (1, true, 10), (1, true, 10), (9, false, 10)]
     );
 }
 
@@ -408,9 +409,33 @@ fn failed_read_never_means_not_found() {
     }
 }
 
+/// Returns a store with two cold jobs, a held ordering key, and the steps of a pinned job.
+fn store_with_every_kind_of_entry() -> Arc<MemoryColdStore> {
+    let mut pinned = job(4);
+    pinned.payload.data = vec![0; 17 << 10].into();
+    let mut bed = harness_with(
+        [strict(job(3)), pinned]
+            .into_iter()
+            .chain((1..=2).map(with_every_index)),
+    );
+    bed.open(1, 2);
+    bed.one(Command::KeepStep(Box::new(StepReport {
+        tenant: "default".into(),
+        job: JobId(4),
+        lease: bed.row(4).lease.unwrap().id,
+        step: Step {
+            name: "charge".into(),
+            ..Step::default()
+        },
+    })));
+    bed.end(3, failed(false, 0));
+    bed.end(4, failed(true, 0));
+    evicted(&bed).cold
+}
+
 #[test]
 fn verification_detects_the_loss_of_any_entry() {
-    let intact = evicted(&harness_with((1..=3).map(with_every_index))).cold;
+    let intact = store_with_every_kind_of_entry();
     assert_eq!(verify_cold_jobs(intact.clone(), &mut || {}), Ok(2));
     for key in intact.0.keys() {
         let mut corrupt = (*intact).clone();
@@ -419,15 +444,12 @@ fn verification_detects_the_loss_of_any_entry() {
     }
 }
 
-/// The fixture has one hexadecimal key and value per line. Once released, it must remain readable.
-#[test]
-fn stored_format_is_unchanged() {
+/// Asserts that a store matches a fixture with one hexadecimal key and value per line.
+fn assert_matches(store: &MemoryColdStore, fixture: &str) {
     use std::fmt::Write;
 
     let mut text = String::new();
-    let mut bed = Harness::at_level(FOURTH_RELEASE);
-    bed.one(enqueue((1..=2).map(with_every_index)));
-    for (key, value) in &evicted(&bed).cold.0 {
+    for (key, value) in &store.0 {
         for (bytes, end) in [(key, ' '), (value, '\n')] {
             for byte in bytes {
                 write!(text, "{byte:02x}").unwrap();
@@ -435,8 +457,20 @@ fn stored_format_is_unchanged() {
             text.push(end);
         }
     }
-    assert!(
-        text == include_str!("../../fixtures/cold-store.txt"),
-        "the format is now:\n{text}"
+    assert!(text == fixture, "the format is now:\n{text}");
+}
+
+#[test]
+fn stored_format_before_the_upgrade_is_that_of_release_0_4() {
+    let mut bed = Harness::at_level(FOURTH_RELEASE);
+    bed.one(enqueue((1..=2).map(with_every_index)));
+    assert_matches(&evicted(&bed).cold, include_str!("../../fixtures/cold-store.txt"));
+}
+
+#[test]
+fn stored_format_is_unchanged() {
+    assert_matches(
+        &store_with_every_kind_of_entry(),
+        include_str!("../../fixtures/cold-store-6.txt"),
     );
 }

@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::held_orders::HeldOrder;
 use super::key::Tag;
 use super::policy::Eviction;
 use super::record::Record;
 use super::required;
 use super::store::{Direction, MemoryColdStore};
-use crate::collections::refs::JobRef;
+use crate::collections::refs::{JobRef, OrderRef};
 use crate::core::Core;
 use crate::level::Feature;
 use crate::protocol::ids::TenantId;
@@ -29,8 +30,8 @@ pub struct EvictingTwins {
 }
 
 /// A core and its simulated disk.
-pub(super) struct Twin {
-    pub(super) core: Core,
+pub(crate) struct Twin {
+    pub(crate) core: Core,
     rows: BTreeMap<RowKey, Row>,
     pub(super) cold: Arc<MemoryColdStore>,
     /// A checkpoint that has been taken but not written.
@@ -48,7 +49,7 @@ fn equal<T: PartialEq + Debug>(what: &str, expected: T, actual: T) -> Result<(),
 }
 
 impl Twin {
-    pub(super) fn of(reference: &Core) -> Result<Self, String> {
+    pub(crate) fn of(reference: &Core) -> Result<Self, String> {
         let rows = reference.rows();
         let mut core = Core::restore(rows.clone()).map_err(|error| error.0)?;
         core.jitter_seed = reference.jitter_seed;
@@ -70,14 +71,18 @@ impl Twin {
     fn evict_if(&mut self, mut is_chosen: impl FnMut() -> bool) {
         let jobs: Vec<JobRef> = self.core.jobs.iter().map(|(job, _)| job).collect();
         for job in jobs.into_iter().rev() {
-            if self.core.has(Feature::ColdJobs) && is_chosen() && self.core.may_evict(job) {
-                self.core.evict(job);
+            if self.core.has(Feature::ColdJobs) && is_chosen() {
+                self.core.try_evict(job);
             }
+        }
+        let orders: Vec<OrderRef> = self.core.orders.iter().map(|(order, _)| order).collect();
+        for order in orders.into_iter().filter(|_| is_chosen()) {
+            self.core.try_evict_order(order);
         }
     }
 
     /// Writes the previous checkpoint and takes the next one.
-    fn advance_checkpoint(&mut self) {
+    pub(crate) fn advance_checkpoint(&mut self) {
         let changes = std::mem::take(&mut self.unwritten);
         for key in changes.deleted() {
             self.rows.remove(&key);
@@ -91,7 +96,7 @@ impl Twin {
         self.unwritten = self.core.take_changes();
     }
 
-    pub(super) fn restart(&mut self) -> Result<(), String> {
+    pub(crate) fn restart(&mut self) -> Result<(), String> {
         self.advance_checkpoint();
         self.advance_checkpoint();
         let (jobs, others): (Vec<_>, Vec<_>) = self.rows.values().cloned().partition(|row| matches!(row, Row::Job(_)));
@@ -116,14 +121,31 @@ impl Twin {
             rows.extend(notes.logs.into_iter().map(Row::JobLog));
             rows.push(Row::Job(Arc::new(row)));
         }
+        rows.extend(
+            store
+                .values::<HeldOrder>(Tag::HeldOrder.range())
+                .map(|order| Row::Order(required(order).row)),
+        );
+        for (number, job) in self.core.jobs.iter() {
+            let (job, tenant) = (job.spec.id, self.core.tenant_of_job(number).id());
+            let cold = required(store.steps(job, self.core.steps.cold.get(&job).map_or(0, |cold| cold.parts)));
+            rows.extend(
+                cold.steps
+                    .into_iter()
+                    .map(|step| Row::Step(StepRow { job, tenant, step })),
+            );
+            rows.extend(cold.checkpoint.map(Row::JobCheckpoint));
+        }
         by_key(rows)
     }
 
     fn compare_tenant(&self, reference: &Core, tenant: TenantId) -> Result<(), String> {
         let usage = |core: &Core| (core.tenant(tenant), core.memory_of(tenant), core.queues(tenant));
         equal("a tenant", usage(reference), usage(&self.core))?;
+        let holders = |core: &Core| core.order_holders(tenant, None).resolve();
+        equal("the holders of ordering keys", holders(reference), holders(&self.core))?;
         for queue in reference.queues(tenant) {
-            let held = |core: &Core| core.held_orders(tenant, &queue.name, "", usize::MAX);
+            let held = |core: &Core| core.held_orders(tenant, &queue.name, "", usize::MAX).resolve();
             equal("the held ordering keys", held(reference), held(&self.core))?;
         }
         let (rows, _) = reference.resident_jobs(tenant, &JobFilter::default(), None, usize::MAX, usize::MAX);
@@ -213,7 +235,7 @@ impl EvictingTwins {
                 .values()
                 .zip(rows.values())
                 .try_for_each(|(expected, row)| equal("a row", expected, row))?;
-            for tenant in reference.tenants.values().filter(|tenant| tenant.live.total() > 0) {
+            for tenant in reference.tenants.values().filter(|tenant| !tenant.queues.is_empty()) {
                 twin.compare_tenant(reference, tenant.row.id)?;
             }
         }

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::buffer::{BufferedStore, encode};
-use super::key::{SortKey, Tag, TimerList};
+use super::held_orders::HeldOrder;
+use super::key::{self, SortKey, Tag, TimerList};
 use super::lists::ColdList;
 use super::record::{IndexEntries, Record, RecordId};
 use super::store::{ColdError, ColdStore, Direction};
@@ -18,9 +19,11 @@ use super::timers::ColdTimers;
 use crate::check::{holds, same};
 use crate::core::Core;
 use crate::jobs::job::JobRow;
+use crate::level::Feature;
 use crate::protocol::ids::{JobId, TenantId};
+use crate::step::ColdSteps;
 
-const INDEXES: [Tag; 9] = [
+const INDEXES: [Tag; 10] = [
     Tag::Id,
     Tag::Lane,
     Tag::Timer,
@@ -30,6 +33,7 @@ const INDEXES: [Tag; 9] = [
     Tag::Order,
     Tag::Correlation,
     Tag::Parent,
+    Tag::OrderHolder,
 ];
 
 /// Verifies the contents of a cold store, and returns the number of its jobs. Calls `progress` for each job.
@@ -147,6 +151,10 @@ fn verify<'a>(
         let stored = (lane.totals, lane.levels.map(|list| list.len));
         same("cold jobs of a lane", Some(&stored), recount.lanes.get(&number)).map_err(corrupt)?;
     }
+    recount
+        .indexes
+        .insert(Tag::OrderHolder as u8, verify_held_orders(store)?);
+    verify_steps(store)?;
     for tag in INDEXES {
         let counted = recount.indexes.remove(&(tag as u8)).unwrap_or_default();
         same(
@@ -157,6 +165,33 @@ fn verify<'a>(
         .map_err(corrupt)?;
     }
     Ok(())
+}
+
+/// Compares the held ordering keys with the summaries of their queues, and returns the checksum that the index of their
+/// holders must have.
+fn verify_held_orders(store: &BufferedStore) -> Result<Checksum, ColdError> {
+    let (mut queues, mut holders) = (BTreeMap::new(), Checksum::default());
+    for order in store.values::<HeldOrder>(Tag::HeldOrder.range()) {
+        let row = order?.row;
+        holders.add(&key::order_holder(row.tenant, row.held_by), &encode(&row.held_by, 24));
+        *queues.entry((row.tenant, row.queue)).or_default() += 1;
+    }
+    same("cold ordering keys", store.queue_summaries()?, queues).map_err(|detail| store.corrupt(detail))?;
+    Ok(holders)
+}
+
+/// Compares the cold steps of resident jobs with their summaries.
+fn verify_steps(store: &BufferedStore) -> Result<(), ColdError> {
+    let (mut parts, corrupt) = (0, |detail: String| store.corrupt(detail));
+    for summary in store.steps_summaries() {
+        let (job, stored) = summary?;
+        let (rows, mut counted) = (store.steps(job, stored.parts)?, ColdSteps::default());
+        counted.add(&rows.steps, rows.checkpoint.as_ref());
+        counted.parts = stored.parts;
+        same(&format!("the cold steps of job {job}"), stored, counted).map_err(corrupt)?;
+        parts += u64::from(stored.parts);
+    }
+    same("parts of cold steps", checksum(store, Tag::Steps)?.entries, parts).map_err(corrupt)
 }
 
 /// Returns the checksum of an index. The summary of an ordering key precedes its entries, and is compared with them.
@@ -224,7 +259,7 @@ impl Core {
         let order =
             (row.spec.ordering.as_ref()).and_then(|ordering| self.order_of.get(&(lane.queue, ordering.key.clone())));
         holds(
-            follows(lane.first_of(row.spec.priority), entries.lane)
+            (self.has(Feature::FullEviction) || follows(lane.first_of(row.spec.priority), entries.lane))
                 && order.is_none_or(|order| follows(self.orders[*order].line.first(), entries.order)),
             || format!("the cold job {id} is the first of its lane or ordering key"),
         )

@@ -29,6 +29,7 @@ impl Core {
     /// Leases available jobs to worker sessions, one job at a time. Takes the classes (groups of equivalent sessions)
     /// in round-robin order, until no class has both a job and free slots for it.
     pub(crate) fn assign(&mut self) {
+        self.release_deferred_jobs();
         self.mark_for_rollouts();
         // Every call serves each class once, even if an earlier fetch in this entry has reached the limit on bytes.
         let mut is_paused = false;
@@ -145,6 +146,9 @@ impl Core {
             self.park(lane, lane_state);
             return true;
         }
+        if self.delay_start(lane) {
+            return true;
+        }
         let Some((gate, at)) = self.refusing_rate(lane) else {
             return false;
         };
@@ -165,9 +169,9 @@ impl Core {
 
     /// Returns the available job that starts next among the jobs of `lane`, taking the tenant's priority aging into
     /// account.
-    fn first_of(&self, tenant: TenantRef, lane: LaneRef) -> Option<JobRef> {
+    pub(crate) fn first_of(&mut self, tenant: TenantRef, lane: LaneRef) -> Option<JobRef> {
         let aging = self.tenants[tenant].row.settings.aging;
-        self.dispatch.lanes[lane].first(aging).map(|(_, job)| job)
+        self.load_next_job(lane, aging)
     }
 
     /// Returns the class of workers that should start the lane's next job: the class with the most of the job's
@@ -258,7 +262,9 @@ impl Core {
         }
         let job = &self.jobs[number];
         if job.rare.is_some() {
-            self.notes.begin_attempt(job.spec.id);
+            let id = job.spec.id;
+            self.load_steps(number);
+            self.notes.begin_attempt(id);
             self.recharge(number);
         }
         let assignment = self.assignment(number).map(Box::new);

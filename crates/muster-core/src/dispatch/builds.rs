@@ -137,7 +137,10 @@ impl Core {
     pub(super) fn rollout_for(&self, lane: &Lane) -> Option<Box<RolloutKey>> {
         let route = &self.dispatch.routes.get(lane.route).key;
         let tenant = self.tenants[lane.tenant].row.id;
-        self.rollouts.find(tenant, &route.queue, &route.kind).map(Box::new)
+        self.rollouts
+            .find(tenant, &route.queue, &route.kind)
+            .filter(|_| lane.shortage().is_none())
+            .map(Box::new)
     }
 
     /// After a rollout has changed, recomputes which worker classes receive the jobs of the queue or kind that it
@@ -195,7 +198,7 @@ impl Core {
             };
             let lane = &self.dispatch.lanes[job.lane];
             let mark = self.rollout_of(lane).map_or(0, |rollout| rollout.mark(job));
-            if mark != lane.canary {
+            if mark != lane.canary && lane.shortage().is_none() {
                 self.move_to_marked_lane(number, mark);
             }
         }
@@ -203,7 +206,8 @@ impl Core {
         self.entry.unmarked.clear();
     }
 
-    fn move_to_marked_lane(&mut self, number: JobRef, mark: LogIndex) {
+    /// Moves a waiting job to the lane with another mark.
+    pub(crate) fn move_to_marked_lane(&mut self, number: JobRef, mark: LogIndex) {
         let (from, spec) = (self.jobs[number].lane, self.jobs[number].spec.clone());
         let gates = self.before_change(from);
         self.leave_state(number);
@@ -214,7 +218,7 @@ impl Core {
         self.enter_state(number);
         self.refresh_lane(to);
         self.after_change(from, gates);
-        self.job_gone(spec.id, from, true);
+        self.job_gone(spec.id, from, self.jobs[number].state == JobState::Available);
         self.mark_job(number);
     }
 }

@@ -22,7 +22,7 @@ impl Core {
     pub(super) fn next_head(&self, number: LaneRef) -> Option<Turn> {
         let lane = &self.dispatch.lanes[number];
         let aging = self.tenants[lane.tenant].row.settings.aging;
-        Some(lane.first(aging)?.0)
+        Some(lane.next(aging).filter(|_| lane.shortage().is_none())?.0)
     }
 
     /// Stores the sort key of the lane's next job, and repositions the lane among the lanes that are ready for its

@@ -155,7 +155,7 @@ impl Lane {
         self.levels.iter().map(|(priority, _)| 1 << *priority as u8).sum()
     }
 
-    /// Returns the first available job of a priority.
+    /// Returns the first resident available job of a priority.
     pub(crate) fn first_of(&self, priority: Priority) -> Option<FifoKey> {
         self.level(priority)?.first()
     }
@@ -166,7 +166,7 @@ impl Lane {
             .is_some_and(|jobs| jobs.is_among_first(place, count))
     }
 
-    /// Returns the sort key and table position of the lane's next job to start.
+    /// Returns the sort key and table position of the resident job that would start first.
     pub(crate) fn first(&self, aging: Millis) -> Option<(Turn, JobRef)> {
         let firsts = self.levels.iter().filter_map(|(priority, jobs)| {
             let (at, sequence, job) = jobs.first()?;
@@ -176,6 +176,29 @@ impl Lane {
             ))
         });
         firsts.min()
+    }
+
+    /// Returns the sort key and the priority of the lane's next job to start, which may be cold.
+    pub(crate) fn next(&self, aging: Millis) -> Option<(Turn, Priority)> {
+        let turn = |priority: Priority, (at, sequence): (Timestamp, u64)| {
+            (
+                (at.saturating_add(priority.level().saturating_mul(aging)), sequence),
+                priority,
+            )
+        };
+        let resident = self
+            .levels
+            .iter()
+            .filter_map(|(priority, jobs)| jobs.first().map(|(at, sequence, _)| turn(*priority, (at, sequence))))
+            .min();
+        let Some(cold) = &self.cold else { return resident };
+        let bound = |priority| {
+            Some(turn(
+                priority,
+                cold.levels[priority as usize].lower()?.time_and_sequence(),
+            ))
+        };
+        Priority::ALL.into_iter().filter_map(bound).chain(resident).min()
     }
 
     /// Returns the sort keys and table positions of the first `few` available jobs of each priority, in no particular
@@ -189,8 +212,7 @@ impl Lane {
                 )
             };
             let cold = self.cold_level(*priority);
-            let is_next =
-                move |place: &FifoKey| jobs.first() == Some(*place) || cold.before((*place).into()) == Some(0);
+            let is_next = move |place: &FifoKey| cold.before((*place).into()) == Some(0);
             jobs.iter().take(few).take_while(is_next).map(turn)
         });
         levels.collect()
@@ -211,17 +233,17 @@ impl Lane {
 
     /// Returns the number of resident jobs before `turn` for each priority, and the number of cold ones if it is known.
     fn before_by_level(&self, turn: Turn, aging: Millis) -> impl Iterator<Item = (u64, Option<u64>)> {
-        self.levels.iter().filter_map(move |(priority, jobs)| {
+        Priority::ALL.into_iter().filter_map(move |priority| {
             let at = turn.0.checked_sub(priority.level().saturating_mul(aging))?;
             let place = (at, turn.1, JobRef::FIRST);
-            let resident = jobs.before(place);
-            (resident > 0).then(|| (resident, self.cold_level(*priority).before(place.into())))
+            let resident = self.level(priority).map_or(0, |jobs| jobs.before(place));
+            Some((resident, self.cold_level(priority).before(place.into())))
         })
     }
 
     /// Returns the time at which the longest-waiting job became available.
     pub(crate) fn oldest(&self) -> Option<Timestamp> {
-        self.levels.iter().filter_map(|(_, jobs)| Some(jobs.first()?.0)).min()
+        self.next(0).map(|((at, _), _)| at)
     }
 
     /// Returns the time at which the longest-waiting job for which `is_selected` returns true became available.

@@ -7,6 +7,7 @@ use crate::collections::refs::{KindRef, LaneRef, Position, QueueRef, RouteRef, T
 use crate::collections::shared::Shared;
 use crate::core::Core;
 use crate::jobs::job::{JobOptions, JobSpec};
+use crate::memory::Shortage;
 use crate::protocol::hash::text;
 use crate::protocol::ids::{LogIndex, Name};
 use crate::tenants::limit::{JobLimits, LimitLevel};
@@ -38,6 +39,8 @@ impl Core {
             lanes: Default::default(),
             gate: None,
             held_orders: Default::default(),
+            cold_orders: 0,
+            released_until: None,
         });
         self.tenants[tenant].queues.insert(name.clone(), number);
         self.find_gate(LimitLevel::Queue, tenant, name);
@@ -109,6 +112,14 @@ impl Core {
     /// Returns the table position of the job's lane (the tenant's jobs with the same routing and limits), creating the
     /// lane if necessary.
     pub(crate) fn lane_number(&mut self, tenant: TenantRef, spec: &JobSpec, canary: LogIndex) -> LaneRef {
+        if Shortage::of_mark(canary).is_some() {
+            let route = RouteKey {
+                labels: Vec::new(),
+                preferred: Vec::new(),
+                ..RouteKey::of(spec)
+            };
+            return self.lane_of_route(tenant, route, &JobLimits::default(), canary);
+        }
         self.lane_of_route(tenant, RouteKey::of(spec), &spec.options.limits, canary)
     }
 
@@ -154,11 +165,13 @@ impl Core {
         }
         lane.key_gates = gates.into();
         lane.next = self.dispatch.lane_of.get(&hash).copied();
-        let (owner, memory) = (self.tenants[tenant].row.id, self.memory_of_lane(&lane));
-        self.lane_memory.add(owner, memory);
+        self.count_lane(&lane, 1);
         let number = self.dispatch.lanes.insert(lane);
         self.dispatch.lane_of.insert(hash, number);
         self.queues[queue].lanes.push(number);
+        if Shortage::of_mark(canary).is_some() {
+            self.dispatch.deferred.insert(number);
+        }
 
         self.dispatch.routes.get_mut(route).lanes += 1;
         number
@@ -176,7 +189,7 @@ impl Core {
         let same = |options: &&Shared<JobOptions>| **options == spec.options;
         if let Some(options) = lane.options.as_ref().filter(same) {
             spec.options.clone_from(options);
-        } else {
+        } else if lane.shortage().is_none() {
             if let Some(options) = route.options.as_ref().filter(same) {
                 spec.options.clone_from(options);
             } else {
@@ -206,6 +219,8 @@ impl Core {
         let lane = &mut self.dispatch.lanes[number];
         lane.jobs -= 1;
         if lane.jobs > 0 {
+            let tenant = lane.tenant;
+            self.count_pinned_lanes(tenant);
             self.recharge_cold_lane(number);
             return;
         }
@@ -213,8 +228,8 @@ impl Core {
         let Some(lane) = self.dispatch.lanes.remove(number) else {
             return;
         };
-        let (owner, memory) = (self.tenants[lane.tenant].row.id, self.memory_of_lane(&lane));
-        self.lane_memory.remove(owner, memory);
+        self.count_lane(&lane, -1);
+        self.dispatch.deferred.remove(&number);
         self.dispatch.routes.release(lane.route);
         self.release_kind(lane.tenant, lane.kind);
         let lanes = &mut self.queues[lane.queue].lanes;

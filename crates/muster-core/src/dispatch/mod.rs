@@ -81,6 +81,8 @@ pub(crate) struct Dispatch {
     lane_of: Table<u64, LaneRef>,
     /// The number of lanes (groups of similar jobs) that are in the wait list of a limiter.
     parked: u32,
+    /// The lanes of deferred jobs.
+    pub(crate) deferred: BTreeSet<LaneRef>,
     /// The available alert notification jobs and their lanes. It is used only by views.
     notifications: BTreeSet<(LaneRef, JobRef)>,
     routes: Routes,

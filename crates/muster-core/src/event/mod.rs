@@ -18,9 +18,11 @@ pub use rules::{EventRule, EventRuleRow};
 pub(crate) use waits::Waits;
 
 use crate::apply::{Decision, out_of_range};
+use crate::collections::refs::TenantRef;
 use crate::core::Core;
+use crate::jobs::job::JobSpec;
 use crate::level::Feature;
-use crate::memory::Demand;
+use crate::memory::{Claim, Demand};
 use crate::protocol::hash::{Effect, text};
 use crate::protocol::ids::TenantId;
 use crate::protocol::reply::{Event, Refusal, Reply};
@@ -30,7 +32,14 @@ impl Core {
     pub(crate) fn event_command(&mut self, command: EventCommand) -> Result<Reply, Refusal> {
         self.needs(Feature::Events)?;
         match command {
-            EventCommand::Publish(event) => self.publish(event).map(Reply::Published),
+            EventCommand::Publish(event) => {
+                // The waiting jobs may be what fills the tenant's share.
+                let is_awaited = self
+                    .tenant_id(&event.call.tenant)
+                    .is_some_and(|tenant| self.is_awaited(tenant, &event));
+                let claim = if is_awaited { Claim::Progress } else { Claim::New };
+                self.with_claim(claim, |core| core.publish(event)).map(Reply::Published)
+            }
             EventCommand::SetRule(rule) => self.set_event_rule(rule),
             EventCommand::DeleteRule { tenant, name } => self.delete_event_rule(&tenant, name),
         }
@@ -62,14 +71,7 @@ impl Core {
                 .waiter_count(&(tenant, event.call.kind.clone(), event.key.clone()));
         }
         check_size(&event, jobs.len() + waiters)?;
-        let bytes = event.call.payload.data.len() as u64;
-        let stored = if event.keep_for == 0 { 0 } else { event.call.memory() };
-        let demand = Demand::carried(stored) + Demand::copied(bytes * waiters as u64);
-        let demand = jobs.iter().fold(demand, |sum, job| sum + self.demand_of(tenant, job));
-        // The waiting jobs may be what fills the tenant's share. The jobs of rules are checked against it below.
-        if !(self.is_awaited(tenant, &event) && self.has_room_for_progress(demand)) {
-            self.check_memory(tenant, demand)?;
-        }
+        self.admit_event(owner, &event, &jobs, waiters as u64)?;
         if let Some((_, refusal)) = self.first_refusal(&jobs, None) {
             return Err(refusal);
         }
@@ -91,6 +93,37 @@ impl Core {
         });
         self.entry.events.push(Event::Published(Arc::clone(&published)));
         Ok(Some(published))
+    }
+
+    /// Checks the memory and the backlog for an event, its copies in the `waiters`, and the `jobs` of its rules.
+    fn admit_event(
+        &mut self,
+        owner: TenantRef,
+        event: &NewEvent,
+        jobs: &[JobSpec],
+        waiters: u64,
+    ) -> Result<(), Refusal> {
+        let (tenant, bytes) = (owner.id(), event.call.payload.data.len() as u64);
+        let retained = if event.keep_for == 0 { 0 } else { event.call.memory() };
+        let mut demand = Demand::default();
+        for job in jobs {
+            self.load_key_holders(owner, job);
+            demand = demand + self.demand_of(tenant, job);
+        }
+        if self.entry.claim == Claim::New {
+            let demand = demand + Demand::carried(retained) + Demand::copied(bytes * waiters);
+            let is_exempt = self.is_awaited(tenant, event) && self.has_room_for_progress(demand);
+            return if is_exempt {
+                Ok(())
+            } else {
+                self.check_memory(tenant, demand)
+            };
+        }
+        let (added, freed) = self.pinned_change(tenant, event);
+        demand.memory = (demand.memory + retained + added).saturating_sub(freed);
+        demand.growth += bytes * waiters;
+        self.check_memory(tenant, demand)?;
+        self.admit_bulk(owner, bytes * (waiters + jobs.len() as u64).saturating_sub(1))
     }
 
     /// Returns whether a job or a step is waiting for this event.

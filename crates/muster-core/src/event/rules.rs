@@ -130,12 +130,10 @@ impl EventRules {
         self.rows.restore(row)
     }
 
-    pub(crate) fn memory(&self) -> u64 {
-        self.rows.len() as u64 * RULE_MEMORY
-    }
-
-    pub(crate) fn memory_of(&self, tenant: TenantId) -> u64 {
-        self.count_of(tenant) as u64 * RULE_MEMORY
+    /// Returns the memory of one tenant's rules, or of all rules.
+    #[inline]
+    pub(crate) fn memory(&self, tenant: Option<TenantId>) -> u64 {
+        tenant.map_or(self.rows.len(), |tenant| self.count_of(tenant)) as u64 * RULE_MEMORY
     }
 
     /// Removes all rules of a tenant.

@@ -105,13 +105,14 @@ fn rejected_event_has_no_effect_and_can_be_retried() {
     let mut bed = Harness::new();
     bed.all(vec![set("one", &[], job(0)), set("two", &[], job(0))]);
     bed.enqueue(waiting(1, |_| {}));
-    bed.jobs_max(2);
+    // An awaited event may use twice the quota.
+    bed.jobs_max(1);
     assert!(matches!(
         publish(&mut bed, "a", "order-7"),
         Reply::Refused(Refusal::QuotaExceeded { .. })
     ));
     assert_eq!(bed.events, []);
-    bed.jobs_max(3);
+    bed.jobs_max(2);
     publish(&mut bed, "a", "order-7");
     assert_eq!(bed.core.live().available, 3);
 }
@@ -204,7 +205,7 @@ fn retained_event_is_delivered_to_later_job() {
     );
     assert_eq!(bed.state(1), Some(JobState::Available));
     bed.tick();
-    assert_eq!(bed.core.waits.memory(), 0);
+    assert_eq!(bed.core.waits.memory().total(), 0);
 }
 
 #[test]

@@ -12,9 +12,11 @@ use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobSpec, JobState};
 use crate::jobs::live::Job;
+use crate::memory::TenantTotals;
 use crate::protocol::ids::{JobId, Name, TenantId, Timestamp};
 use crate::protocol::reply::Refusal;
 use crate::ranges::WAITERS_MAX;
+use crate::step::Step;
 use crate::storage::rows::{Rows, Stored};
 use crate::storage::stored_text::worded;
 
@@ -38,25 +40,18 @@ pub(crate) struct Waits {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct RetainedIndex {
     expiries: BTreeSet<(Timestamp, Topic)>,
-    memory: u64,
-    memory_of: BTreeMap<TenantId, u64>,
+    memory: TenantTotals,
 }
 
 impl RetainedIndex {
     fn add(&mut self, row: &KeptEventRow) {
         self.expiries.insert((row.until, Stored::key(row)));
-        self.memory += memory(row);
-        *self.memory_of.entry(row.tenant).or_default() += memory(row);
+        self.memory.add(row.tenant, memory(row));
     }
 
     fn remove(&mut self, row: &KeptEventRow) {
         self.expiries.remove(&(row.until, Stored::key(row)));
-        self.memory -= memory(row);
-        let own = self.memory_of.entry(row.tenant).or_default();
-        *own -= memory(row);
-        if *own == 0 {
-            self.memory_of.remove(&row.tenant);
-        }
+        self.memory.remove(row.tenant, memory(row));
     }
 }
 
@@ -74,12 +69,8 @@ impl Waits {
         self.kept.restore(row)
     }
 
-    pub(crate) fn memory(&self) -> u64 {
-        self.index.memory
-    }
-
-    pub(crate) fn memory_of(&self, tenant: TenantId) -> u64 {
-        self.index.memory_of.get(&tenant).copied().unwrap_or_default()
+    pub(crate) fn memory(&self) -> &TenantTotals {
+        &self.index.memory
     }
 
     /// Returns when the next retained event expires, rounded up to a second so that one `Tick` command removes many
@@ -112,7 +103,7 @@ impl Waits {
         for topic in &own {
             self.forget(topic);
         }
-        self.memory_of(tenant) > 0
+        self.memory().of(tenant) > 0
     }
 
     /// Retains an event for jobs that start waiting later, replacing any retained event with the same name and key.
@@ -241,6 +232,24 @@ impl Core {
             self.waits.keep(row);
         }
         woken
+    }
+
+    /// Returns the pinned memory that the delivery of an event adds, and the least that it frees.
+    pub(super) fn pinned_change(&self, tenant: TenantId, new: &NewEvent) -> (u64, u64) {
+        let (topic, bytes) = (
+            (tenant, new.call.kind.clone(), new.key.clone()),
+            new.call.payload.data.len() as u64,
+        );
+        let (mut added, mut freed) = (0, self.steps.waiter_count(&topic) as u64 * Step::default().memory());
+        for (_, number) in self.waits.jobs.get(&topic).into_iter().flatten() {
+            let job = &self.jobs[*number];
+            if job.awaits_key() || job.spec.pins_job_of(job.charged().total() + bytes) {
+                added += bytes;
+            } else {
+                freed += job.pinned_size();
+            }
+        }
+        (added, freed)
     }
 
     /// Expires or releases a job whose wait for an event has timed out.

@@ -16,13 +16,13 @@ pub use row::{HELD, HistoryRow, KEPT_IDS, KEPT_KEYS, Keep};
 use std::sync::Arc;
 
 use crate::apply::out_of_range;
-use crate::collections::refs::{QueueRef, TenantRef};
+use crate::collections::refs::TenantRef;
 use crate::core::Core;
 use crate::jobs::debug::DEBUG_RETENTION;
 use crate::jobs::job::{JobSpec, JobState};
 use crate::level::Feature;
 use crate::protocol::hash::{Effect, digest};
-use crate::protocol::ids::{JobId, Millis, Name, TenantId, Timestamp};
+use crate::protocol::ids::{JobId, Millis, TenantId, Timestamp};
 use crate::protocol::query::JobFilter;
 use crate::protocol::reply::{Event, Refusal, Reply};
 use crate::storage::row::{Changes, Row};
@@ -148,7 +148,7 @@ impl Core {
                 let purge = Purge {
                     tenant: self.tenants[number].row.id,
                     filter,
-                    except: self.holders_of_orders(number),
+                    except: self.spared_holders(number, None),
                     only: Vec::new(),
                 };
                 self.remove_ended(Removed::Matching(Box::new(purge)));
@@ -165,7 +165,7 @@ impl Core {
                     let purge = Purge {
                         tenant: self.tenants[number].row.id,
                         filter: JobFilter::default(),
-                        except: self.holders_of_orders(number),
+                        except: self.spared_holders(number, Some(&jobs)),
                         only: jobs,
                     };
                     self.remove_ended(Removed::Matching(Box::new(purge)));
@@ -177,20 +177,6 @@ impl Core {
                 Ok(Reply::Done)
             }
         }
-    }
-
-    /// Returns a tenant's dead jobs that hold their ordering keys.
-    pub fn order_holders(&self, tenant: TenantId) -> Vec<JobId> {
-        let number = self.tenant_name(tenant).and_then(|name| self.tenant_of.get(name));
-        number.map_or_else(Vec::new, |number| self.holders_of_orders(*number))
-    }
-
-    /// Returns the tenant's dead jobs that hold ordering keys, and so block later jobs with those keys.
-    fn holders_of_orders(&self, tenant: TenantRef) -> Vec<JobId> {
-        let queues = self.tenants[tenant].queues.values();
-        let keys = queues.flat_map(|queue| self.queues[*queue].held_orders.iter().map(|key| (*queue, key.clone())));
-        let holder = |key: (QueueRef, Name)| Some(self.orders.get(*self.order_of.get(&key)?)?.held?.0);
-        keys.filter_map(holder).collect()
     }
 
     pub(crate) fn remove_ended(&mut self, jobs: Removed) {

@@ -28,6 +28,9 @@ impl Core {
     /// Finishes a job: removes it from every index, adds it to the recently finished jobs, and emits its row for the
     /// history.
     pub(crate) fn end_job(&mut self, number: JobRef, state: JobState, result: Bytes, report: Option<LastReport>) {
+        if self.jobs.get(number).is_some_and(|job| job.rare.is_some()) {
+            self.load_steps(number);
+        }
         let Some(mut job) = self.unload_job(number) else {
             return;
         };
@@ -99,6 +102,9 @@ impl Core {
             self.move_steps_to_row(tenant, &mut row);
         }
         row.cancel_until = 0;
+        if job.shortage().is_some() {
+            row.canary = 0;
+        }
         row.ended_at = self.meta.now;
         row.clock_offset = self.meta.clock_offset;
         // A dead job that holds its ordering key does not expire, because a redrive must be able to read it from the

@@ -38,8 +38,9 @@ pub(crate) struct Job {
     pub(crate) kept: Persistence,
     /// The size of the specification with which the job is counted in the backlog.
     pub(crate) charged_spec: u32,
-    /// Whether the job is counted as pinned, which means that no node can evict it.
+    /// Whether the job is counted as pinned, which means that no node can evict it even while it waits.
     pub(crate) is_pinned: bool,
+    pub(crate) is_charged_as_running: bool,
 }
 
 /// Which parts of a job are stored outside memory.
@@ -87,7 +88,7 @@ pub(crate) struct RareFields {
     /// Whether the job is waiting for the holder of its unique key.
     pub(crate) awaits_key: bool,
     /// The id of the rollout that selected this job as a canary for a new worker build; 0 for a job routed to the
-    /// stable build.
+    /// stable build. A deferred job has the mark of its [`crate::Shortage`] instead.
     pub(crate) canary: LogIndex,
     pub(crate) suspect: Option<Suspect>,
     /// The number of times that the handler has suspended the job.
@@ -96,6 +97,8 @@ pub(crate) struct RareFields {
     pub(crate) awaited_steps: u32,
     /// The size of the errors, attempts, notes and steps with which the job is counted in the backlog.
     pub(crate) charged_growth: u64,
+    /// The part of `charged_growth` that nodes can evict although the job is pinned.
+    pub(crate) charged_saved_work: u64,
 }
 
 impl Run {
@@ -124,6 +127,7 @@ impl Job {
             suspensions: row.suspensions,
             awaited_steps: row.awaited_steps,
             charged_growth: 0,
+            charged_saved_work: 0,
         };
         let rare = (rare != RareFields::default()).then(|| Box::new(rare));
         Self {
@@ -147,6 +151,7 @@ impl Job {
             kept: Persistence::Row,
             charged_spec: 0,
             is_pinned: false,
+            is_charged_as_running: false,
         }
     }
 
@@ -175,9 +180,14 @@ impl Job {
         }
     }
 
-    /// Returns whether the job is waiting for its unique key, its dependencies, its event or its steps.
+    /// Returns whether the job is waiting for its unique key, its dependencies, its event, its steps or its
+    /// cancellation.
     pub(crate) fn is_held_back(&self) -> bool {
-        self.awaits_key() || self.awaits_parents() || self.awaits_event() || self.is_suspended()
+        self.awaits_key()
+            || self.awaits_parents()
+            || self.awaits_event()
+            || self.is_suspended()
+            || self.awaits_cancellation()
     }
 
     /// Returns the time at which the job expires if it has not started.

@@ -107,6 +107,7 @@ impl Core {
     }
 
     /// If a dead job holds the ordering key of `spec`, returns the key's table position and the dead job.
+    /// The caller must have loaded the key with `load_key_holders`.
     pub(crate) fn held_order_of(&self, tenant: TenantRef, spec: &JobSpec) -> Option<(OrderRef, JobId)> {
         let key = spec.ordering.as_ref()?.key.clone();
         let queue = *self.tenants[tenant].queues.get(&spec.queue)?;
@@ -126,6 +127,9 @@ impl Core {
     /// Returns `Blocked` if the job must wait for another job with its ordering key, or else `Available`. Unlike
     /// `due_state`, it ignores other reasons to wait.
     pub(crate) fn order_state(&self, number: JobRef) -> JobState {
+        if self.jobs[number].awaits_cancellation() {
+            return JobState::Blocked;
+        }
         let order = self.jobs[number].order;
         if order == NO_ORDER {
             return JobState::Available;
@@ -161,13 +165,14 @@ impl Core {
         if job.state == JobState::Dead && strict {
             order.held = Some((job.spec.id, job.sequence));
             let queue = &mut self.queues[order.queue];
-            self.held_orders += u64::from(queue.held_orders.insert(order.key.clone()));
+            let (tenant, is_new) = (queue.tenant, queue.held_orders.insert(order.key.clone()));
             self.entry.events.push(Event::OrderHeld {
                 tenant: self.tenants[queue.tenant].row.id,
                 queue: queue.name.clone(),
                 key: order.key.clone(),
                 job: job.spec.id,
             });
+            self.change_overhead(tenant, |overhead| overhead.held_orders += u64::from(is_new));
             self.mark_order(job.order);
         }
     }
@@ -179,8 +184,8 @@ impl Core {
         let (job, sequence) = order.held.take()?;
         let queue = &mut self.queues[order.queue];
         queue.held_orders.remove(&order.key);
-        self.held_orders -= 1;
         let owner = queue.tenant;
+        self.change_overhead(owner, |overhead| overhead.held_orders -= 1);
         let tenant = self.tenants[owner].row.id;
         self.entry.events.push(Event::OrderReleased { tenant, job });
         self.start_retention(owner, job);

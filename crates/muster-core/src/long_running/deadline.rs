@@ -92,6 +92,7 @@ impl Core {
                 silence: 0,
                 until: 0,
                 overdue: true,
+                starved: false,
             })
         });
         self.effects

@@ -44,6 +44,24 @@ impl Core {
         number.ok_or(Refusal::LeaseLost { job, lease })
     }
 
+    /// Returns whether the latest step of a running job was rejected for lack of memory or backlog.
+    pub(crate) fn is_starved(&self, job: JobId) -> bool {
+        self.long.leases.get(&job).is_some_and(|row| row.starved)
+    }
+
+    pub(crate) fn set_starved(&mut self, number: JobRef, starved: bool) {
+        let job = self.jobs[number].spec.id;
+        if self.is_starved(job) != starved && self.long.leases.change(&job, |row| row.starved = starved).is_none() {
+            self.long.leases.insert(LeaseRow {
+                job,
+                silence: 0,
+                until: 0,
+                overdue: false,
+                starved,
+            });
+        }
+    }
+
     /// Starts the heartbeat timeout of a new attempt, if the job has one.
     pub(crate) fn begin_lease(&mut self, number: JobRef) {
         let silence = self.jobs[number].spec.heartbeat_timeout();
@@ -68,6 +86,7 @@ impl Core {
             silence,
             until,
             overdue,
+            starved: self.is_starved(job),
         });
     }
 

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::protocol::ids::{JobId, Millis, Timestamp};
 
-/// The additional lease state of a running job whose lease has its own expiry, or that is past its deadline.
+/// The additional lease state of a running job whose lease has its own expiry, that is past its deadline, or that
+/// cannot store a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseRow {
     /// The running job that holds the lease.
@@ -15,4 +16,6 @@ pub struct LeaseRow {
     pub until: Timestamp,
     /// Whether the job was asked to stop because its deadline has passed. Unless it succeeds, it finishes as expired.
     pub overdue: bool,
+    /// Whether the attempt's latest step was rejected for lack of memory or backlog.
+    pub starved: bool,
 }

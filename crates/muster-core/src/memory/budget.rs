@@ -6,12 +6,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Growth;
+use crate::collections::refs::{KindRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, Origin};
 use crate::level::Feature;
 use crate::protocol::ids::{Name, TenantId};
 use crate::protocol::reply::Refusal;
+use crate::unique::Until;
 
 /// Once half of the memory is in use, a tenant may hold at most this multiple of the remaining free memory (dynamic
 /// thresholds, as in network switch buffers). One greedy tenant gets four fifths, ten get 98 % together, and small
@@ -21,8 +22,37 @@ const SHARE: u64 = 4;
 /// checkpoint has written it. Jobs share such a payload in memory, but a checkpoint encodes it once per job and buffers
 /// it again in the store. Payloads that a command carries are paced by the log instead.
 const COPY_SURCHARGE: u64 = 2;
-/// The reserve is the last `1 / RESERVE` of the memory. A tenant beyond its share cannot fill it with its reports.
-const RESERVE: u64 = 10;
+
+/// The purpose for which a tenant requests memory. A later stage in the life of accepted work may use more than an
+/// earlier one, so the work that has filled the memory can always continue, finish and free it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Claim {
+    /// Work that has not been accepted yet.
+    #[default]
+    New,
+    /// Jobs that accepted work creates, and the diagnostics of accepted jobs.
+    Derived,
+    /// The waits that running jobs open.
+    Wait,
+    /// Results, and everything that lets a waiting job start.
+    Progress,
+}
+
+impl Claim {
+    /// Returns the part of `whole` that one tenant may use: 80% for new work, and 4% more for each later stage.
+    pub(super) fn part_of(self, whole: u64) -> u64 {
+        whole / 25 * (20 + self as u64)
+    }
+
+    /// Returns how much a tenant may hold of the `room` that the other tenants have left. Accepted work gets nearly all
+    /// of it, because the others may have reduced the room since the work was accepted.
+    fn allowance(self, room: u64, limit: u64) -> u64 {
+        match self {
+            Self::New => allowance(room),
+            _ => (room - room / (16 << self as u64)).min(self.part_of(limit)),
+        }
+    }
+}
 
 /// How much memory the commands of a log entry may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +68,7 @@ pub struct MemoryBudget {
 
 /// Returns how much a tenant may hold of the `room` that the other tenants have left: the largest amount that is at most
 /// `SHARE` times the remainder.
-pub(super) fn allowance(room: u64) -> u64 {
+pub(crate) fn allowance(room: u64) -> u64 {
     room / (SHARE + 1) * SHARE
 }
 
@@ -63,25 +93,43 @@ pub struct MemoryShortage {
     pub limit: u64,
 }
 
-/// The number of bytes of the memory budget that a command needs.
+/// The bytes that a command needs of each limit.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Demand(u64);
+pub(crate) struct Demand {
+    pub(crate) memory: u64,
+    /// The bytes that count towards the tenant's share of the backlog.
+    pub(crate) backlog: u64,
+    /// The bytes that count as the growth of accepted jobs.
+    pub(crate) growth: u64,
+}
 
 impl Demand {
-    /// Returns the memory needed to store `bytes` that the command itself carries.
+    /// Returns the demand of new work for `bytes` that the command itself carries.
     pub(crate) fn carried(bytes: u64) -> Self {
-        Self(bytes)
+        Self {
+            memory: bytes,
+            backlog: bytes,
+            growth: 0,
+        }
     }
 
-    /// Returns the memory needed for `bytes` that the state machine copies into jobs from an event or a schedule,
+    /// Returns the demand of new work for `bytes` that the state machine copies into jobs from an event or a schedule,
     /// including the extra memory for writing the copies to disk.
     pub(crate) fn copied(bytes: u64) -> Self {
-        Self(bytes * (1 + COPY_SURCHARGE))
+        Self::carried(bytes * (1 + COPY_SURCHARGE))
     }
 
-    /// Returns the memory that the command still needs if it also frees `bytes`.
+    /// Returns the remaining demand of new work that replaces `bytes`.
     pub(crate) fn less(self, bytes: u64) -> Self {
-        Self(self.0.saturating_sub(bytes))
+        self - Self::carried(bytes)
+    }
+
+    fn combine(self, other: Self, with: impl Fn(u64, u64) -> u64) -> Self {
+        Self {
+            memory: with(self.memory, other.memory),
+            backlog: with(self.backlog, other.backlog),
+            growth: with(self.growth, other.growth),
+        }
     }
 }
 
@@ -89,7 +137,15 @@ impl std::ops::Add for Demand {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        Self(self.0 + other.0)
+        self.combine(other, u64::saturating_add)
+    }
+}
+
+impl std::ops::Sub for Demand {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        self.combine(other, u64::saturating_sub)
     }
 }
 
@@ -107,10 +163,16 @@ impl Core {
     /// jobs, and on its `backlog` limit. A limit of 0 means unlimited, and the result is `None` if nothing is limited.
     pub fn memory_budget(&self, limit: u64, backlog: u64) -> Option<MemoryBudget> {
         let used = self.memory() + self.dirty.copied * COPY_SURCHARGE;
+        // Evictable jobs give way to anything that is admitted.
+        let yielding = if self.has(Feature::Pacing) {
+            self.evictable_memory().saturating_sub(self.cold.unevicted)
+        } else {
+            0
+        };
         let ceiling = if limit == 0 {
             u64::MAX
         } else {
-            (limit + self.replicated_memory()).saturating_sub(used)
+            (limit + self.replicated_memory() + yielding).saturating_sub(used)
         };
         let backlog = if self.has(Feature::ColdJobs) { backlog } else { 0 };
         (limit != 0 || backlog != 0).then_some(MemoryBudget {
@@ -133,31 +195,70 @@ impl Core {
         let event = Demand::copied(event.map_or(0, |event| event.bytes() as u64));
         let has_step_rows = spec.extras.is_some() && self.has(Feature::DurableFunctions);
         let steps = if has_step_rows { spec.inherited_memory() } else { 0 };
-        spec.memory() + spec.copied_bytes() * COPY_SURCHARGE + event.0 + steps
+        spec.memory() + spec.copied_bytes() * COPY_SURCHARGE + event.memory + steps
     }
 
+    /// Returns the demand of a job under the current claim. Accepted work needs memory only for the part of a job that can
+    /// be neither evicted nor deferred.
+    #[inline]
     pub(crate) fn demand_of(&self, tenant: TenantId, spec: &JobSpec) -> Demand {
-        Demand(self.memory_needed(tenant, spec))
+        let size = self.memory_needed(tenant, spec);
+        if self.entry.claim == Claim::New {
+            return Demand::carried(size);
+        }
+        let is_pinned = spec.pins_job_of(size) || spec.wait().is_some();
+        let memory = if is_pinned || self.leaves_overhead(TenantRef::of(tenant), spec) {
+            size
+        } else {
+            0
+        };
+        match spec.origin {
+            Origin::Schedule => Demand {
+                memory,
+                backlog: size,
+                growth: 0,
+            },
+            _ => Demand {
+                memory,
+                backlog: 0,
+                growth: size,
+            },
+        }
     }
 
-    /// Checks whether the tenant may use `wanted` more bytes of memory and backlog under `budget`.
+    /// Returns whether a job needs memory even while it is cold and deferred: for a unique key that is held for a fixed
+    /// time or by another job, or for one more of many queues or kinds.
+    fn leaves_overhead(&self, number: TenantRef, spec: &JobSpec) -> bool {
+        const FEW_NAMES: usize = 64;
+        let tenant = &self.tenants[number];
+        let is_in_use = |kind: &KindRef| tenant.kinds[*kind].lanes > 0;
+        let kinds = tenant.kinds.numbers();
+        spec.unique()
+            .is_some_and(|unique| matches!(unique.until, Until::For(_)) || self.is_key_held(number, spec))
+            || (tenant.queues.len() > FEW_NAMES && tenant.queues.get(&spec.queue).is_none())
+            || (!kinds.get(&spec.kind).is_some_and(is_in_use)
+                && kinds.values().copied().filter(is_in_use).nth(FEW_NAMES).is_some())
+    }
+
+    /// Checks whether the tenant may use `wanted` more bytes of memory and backlog for new work under `budget`.
     pub fn admit_memory(&self, budget: MemoryBudget, tenant: TenantId, wanted: u64) -> Result<(), Refusal> {
-        let MemoryBudget {
-            limit,
-            ceiling,
-            backlog,
-        } = budget;
-        self.admit_to_backlog(backlog, tenant, wanted)?;
-        let free = ceiling.saturating_sub(self.replicated_memory());
+        self.admit_to_backlog(budget.backlog, tenant, wanted)?;
+        self.admit_claim(budget, tenant, Claim::New, wanted)
+    }
+
+    fn admit_claim(&self, budget: MemoryBudget, tenant: TenantId, claim: Claim, wanted: u64) -> Result<(), Refusal> {
+        let (limit, free) = (budget.limit, budget.ceiling.saturating_sub(self.replicated_memory()));
         if wanted == 0 || free.saturating_sub(wanted) >= limit / 2 {
             return Ok(());
         }
-        let mut held = self.memory_of(tenant);
-        if self.has(Feature::ColdJobs) {
-            // `held` includes paged payloads, but a tenant cannot use more memory than all tenants together.
-            held = held.min(limit.saturating_sub(free));
-        }
-        let allowed = allowance(held + free);
+        // A tenant's memory includes paged payloads, but it cannot use more than all tenants together.
+        let used = limit.saturating_sub(free);
+        let held = if self.has(Feature::Pacing) {
+            self.memory_of(tenant).min(used)
+        } else {
+            self.legacy_memory_of(tenant, used)
+        };
+        let allowed = claim.allowance(held + free, limit);
         if held + wanted <= allowed {
             return Ok(());
         }
@@ -171,23 +272,40 @@ impl Core {
         })))
     }
 
+    /// Checks that a tenant may use `wanted` more bytes of memory for a purpose in the current log entry.
+    pub(crate) fn check_claim(&self, tenant: TenantRef, claim: Claim, wanted: u64) -> Result<(), Refusal> {
+        self.entry
+            .memory
+            .map_or(Ok(()), |budget| self.admit_claim(budget, tenant.id(), claim, wanted))
+    }
+
+    /// Returns whether a tenant may use any more memory for a purpose in the current log entry.
+    pub(crate) fn has_room(&self, tenant: TenantRef, claim: Claim) -> bool {
+        self.check_claim(tenant, claim, 1).is_ok()
+    }
+
+    /// Runs `admit` with the jobs that it checks counted as accepted work.
+    pub(crate) fn with_claim<T>(&mut self, claim: Claim, admit: impl FnOnce(&mut Self) -> T) -> T {
+        let before = self.entry.claim;
+        if self.has(Feature::Pacing) {
+            self.entry.claim = claim;
+        }
+        let result = admit(self);
+        self.entry.claim = before;
+        result
+    }
+
     /// Checks that the tenant may use the memory that a command needs, under the memory budget of the log entry that is
     /// being applied.
     pub(crate) fn check_memory(&self, tenant: TenantId, demand: Demand) -> Result<(), Refusal> {
-        match self.entry.memory {
-            Some(budget) if !self.entry.admitted => self.admit_memory(budget, tenant, demand.0),
-            _ => Ok(()),
-        }
-    }
-
-    /// Returns whether a command that lets waiting jobs finish may exceed its tenant's shares of the memory and the backlog.
-    pub(crate) fn has_room_for_progress(&self, demand: Demand) -> bool {
-        let fits = |budget: MemoryBudget| {
-            let backlog_max = budget.backlog.saturating_mul(Growth::Progress as u64);
-            self.replicated_memory() + demand.0 <= budget.ceiling
-                && (budget.backlog == 0 || self.backlog_bytes() < backlog_max)
+        let Some(budget) = self.entry.memory.filter(|_| !self.entry.admitted) else {
+            return Ok(());
         };
-        self.has(Feature::ColdJobs) && self.entry.memory.is_none_or(fits)
+        self.admit_to_backlog(budget.backlog, tenant, demand.backlog)?;
+        if demand.growth > 0 {
+            self.check_growth(TenantRef::of(tenant), self.entry.claim, demand.growth)?;
+        }
+        self.admit_claim(budget, tenant, self.entry.claim, demand.memory)
     }
 
     /// Runs `create` with memory checks disabled, for jobs that have already passed admission together. They may take
@@ -206,28 +324,14 @@ impl Core {
     }
 
     pub(crate) fn charge_copies(&mut self, bytes: u64) {
+        if self.entry.claim == Claim::Progress {
+            // These copies cannot be rejected, so `apply` waits for the checkpoint that writes them.
+            self.dirty.loaded += bytes * COPY_SURCHARGE;
+            return;
+        }
         self.dirty.copied += bytes;
         if let Some(budget) = &mut self.entry.memory {
             budget.ceiling = budget.ceiling.saturating_sub(bytes * COPY_SURCHARGE);
         }
-    }
-
-    /// Returns whether the current log entry's memory budget is completely used. Attempt reports are still accepted,
-    /// because they finish jobs, but less of their data is stored.
-    pub(crate) fn is_memory_exhausted(&self) -> bool {
-        self.entry
-            .memory
-            .is_some_and(|budget| self.replicated_memory() >= budget.ceiling)
-    }
-
-    /// Returns whether `bytes` of an attempt's report would take a tenant beyond its share and into the reserve. Reports
-    /// cannot be rejected, so they could otherwise fill the memory that other tenants and finishing jobs need.
-    pub(crate) fn needs_reserve(&self, tenant: TenantId, bytes: u64) -> bool {
-        let budget = self.entry.memory.filter(|_| self.has(Feature::ColdJobs));
-        budget.is_some_and(|budget| {
-            let budget = MemoryBudget { backlog: 0, ..budget };
-            self.replicated_memory() + bytes + budget.limit / RESERVE > budget.ceiling
-                && self.admit_memory(budget, tenant, bytes).is_err()
-        })
     }
 }

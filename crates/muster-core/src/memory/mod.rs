@@ -5,31 +5,35 @@
 //! Changing what it counts therefore changes how log entries replay, and needs a new feature level. The summaries of
 //! cold jobs store their sizes, so such a change also needs a migration.
 
+mod accounts;
 mod backlog;
-#[cfg(test)]
-mod backlog_tests;
 mod budget;
+mod deferral;
 #[cfg(test)]
-mod tests;
+mod isolation;
+mod job_size;
+mod pacing;
 
 use std::collections::BTreeMap;
 
+#[cfg(test)]
+pub(crate) use accounts::Charge;
+pub use accounts::MemoryCause;
+pub(crate) use accounts::Overhead;
 pub use backlog::BacklogShortage;
-pub(crate) use backlog::{BacklogSize, BacklogUse, Growth};
-pub(crate) use budget::Demand;
+pub(crate) use budget::{Claim, Demand};
 pub use budget::{MemoryBudget, MemoryShortage};
+pub use deferral::Shortage;
+pub(crate) use job_size::{BacklogSize, BacklogUse};
 
-use crate::core::Core;
-use crate::dispatch::Lane;
 use crate::jobs::job::{JobError, JobSpec};
 use crate::jobs::live::Job;
-use crate::level::Feature;
 use crate::protocol::ids::TenantId;
 use crate::step::Step;
 
 /// The memory overhead of a live job in bytes, excluding its variable-length data: the job itself and its index
 /// entries, as measured by `examples/core_speed`.
-const JOB_MEMORY: u64 = 448;
+pub(crate) const JOB_MEMORY: u64 = 448;
 /// The memory overhead of an idempotency key's index entry, in bytes.
 const KEY_MEMORY: u64 = 128;
 /// The memory overhead of recording which job holds a unique key, in bytes.
@@ -43,14 +47,14 @@ const RELATED_MEMORY: u64 = 256;
 const WAIT_MEMORY: u64 = 576;
 /// The memory overhead in bytes of an ordering key that has live jobs or is held by a dead job: its list of jobs and
 /// its index entry.
-const ORDER_MEMORY: u64 = 288;
+pub(crate) const ORDER_MEMORY: u64 = 288;
 /// The memory overhead of a lane, in bytes. There is one lane for each combination of queue, kind, limit keys and so on
 /// among the live jobs.
-const LANE_MEMORY: u64 = 320;
+pub(crate) const LANE_MEMORY: u64 = 320;
 /// The memory overhead of a job's metadata pair or label in bytes, in addition to its text.
 const PAIR_MEMORY: u64 = 80;
 /// The memory overhead of a queue that is in use, in bytes.
-const QUEUE_MEMORY: u64 = 256;
+pub(crate) const QUEUE_MEMORY: u64 = 256;
 /// The memory overhead of a limiter (gate), in bytes. There is one for each limit key in use, and for each queue and
 /// kind that has a limit.
 const GATE_MEMORY: u64 = 384;
@@ -68,6 +72,9 @@ pub(crate) struct TenantTotals {
 
 impl TenantTotals {
     pub(crate) fn add(&mut self, tenant: TenantId, bytes: u64) {
+        if bytes == 0 {
+            return;
+        }
         self.total += bytes;
         *self.by_tenant.entry(tenant).or_default() += bytes;
     }
@@ -87,76 +94,6 @@ impl TenantTotals {
 
     pub(crate) fn of(&self, tenant: TenantId) -> u64 {
         self.by_tenant.get(&tenant).copied().unwrap_or_default()
-    }
-}
-
-impl Core {
-    /// Returns the approximate number of bytes that live jobs and their related rows use on this node.
-    pub fn memory(&self) -> u64 {
-        // These terms are not replicated: paging and eviction are local, and a restored node lacks the gates whose limit
-        // was deleted.
-        let on_disk = self.paged + self.cold.totals.size.total();
-        self.replicated_memory() - on_disk + self.cold.memory() + self.dispatch.gates().of_jobs() as u64 * GATE_MEMORY
-    }
-
-    /// Returns the part of the memory usage that is identical on all replicas at the same log index. It includes
-    /// cold jobs, and the payloads that this node has moved to mapped files.
-    pub(crate) fn replicated_memory(&self) -> u64 {
-        let jobs = if self.has(Feature::ColdJobs) {
-            // The backlog charges an ordering key to each of its jobs, because the number of keys in memory is local.
-            self.backlog_bytes() + self.held_orders * ORDER_MEMORY
-        } else {
-            self.live.total() * JOB_MEMORY
-                + self.job_bytes
-                + self.notes.memory()
-                + self.orders.len() as u64 * ORDER_MEMORY
-        };
-        jobs + self.lane_memory.total()
-            + self.schedules.owned.memory.total()
-            + self.workflows.memory.total()
-            + self.batches.memory()
-            + self.waits.memory()
-            + self.event_rules.memory()
-            + self.unique.memory.total()
-            + self.sqs.memory.total()
-            + self.queues.len() as u64 * QUEUE_MEMORY
-    }
-
-    /// Returns the approximate memory usage of one tenant, excluding its queues, its limiters and the jobs that nodes can
-    /// evict.
-    pub fn memory_of(&self, tenant: TenantId) -> u64 {
-        let Some(tenant) = self.tenant_by_id(tenant) else {
-            return 0;
-        };
-        let id = tenant.row.id;
-        let jobs = if self.has(Feature::ColdJobs) {
-            tenant.backlog.pinned
-                + tenant
-                    .backlog
-                    .lane_heads(tenant.live, self.lane_memory.of(id) / LANE_MEMORY)
-        } else {
-            tenant.live.total() * JOB_MEMORY + tenant.bytes
-        };
-        jobs + self.lane_memory.of(id)
-            + self.schedules.owned.memory.of(id)
-            + self.workflows.memory.of(id)
-            + self.batches.memory_of(id)
-            + self.waits.memory_of(id)
-            + self.event_rules.memory_of(id)
-            + self.unique.memory.of(id)
-            + self.sqs.memory.of(id)
-    }
-
-    /// Returns the memory overhead of a lane (a group of jobs with the same routing and limits), including its labels
-    /// and limit keys. A job with distinct labels has its own lane.
-    pub(crate) fn memory_of_lane(&self, lane: &Lane) -> u64 {
-        let route = &self.dispatch.routes().get(lane.route).key;
-        let labels = route.labels.iter().chain(&route.preferred);
-        let labels: u64 = labels
-            .map(|(key, value)| PAIR_MEMORY + (key.len() + value.len()) as u64)
-            .sum();
-        let keys: usize = lane.limits.keys.iter().map(|key| key.key.len()).sum();
-        LANE_MEMORY + labels + keys as u64
     }
 }
 

@@ -6,7 +6,6 @@ use super::command::{Note, NoteReply, Progress};
 use super::row::{JobCheckpointRow, SaidRow};
 use crate::collections::refs::JobRef;
 use crate::core::Core;
-use crate::memory::Growth;
 use crate::protocol::hash::{Effect, text};
 use crate::protocol::ids::{JobId, LeaseId, Timestamp};
 use crate::protocol::reply::{Event, Reply};
@@ -30,7 +29,7 @@ impl Core {
         if let Some(data) = note.checkpoint {
             self.store_checkpoint(number, said_at, data);
         }
-        if let Some(lines) = note.lines.filter(|_| self.may_grow(number, Growth::Optional)) {
+        if let Some(lines) = note.lines.filter(|_| self.has_room_for_logs(number)) {
             self.store_lines(number, note.lease, said_at, *lines);
         }
         self.recharge(number);
@@ -64,9 +63,10 @@ impl Core {
     fn store_checkpoint(&mut self, number: JobRef, said_at: Timestamp, data: Bytes) {
         let job = self.jobs[number].spec.id;
         let before = self.notes.checkpoints.get(&job);
-        let grows = data.len() > before.map_or(0, |before| before.data.len());
+        let more = data.len().saturating_sub(before.map_or(0, |before| before.data.len())) as u64;
         // If the job may not grow, it keeps its earlier checkpoint, as if the note had been lost.
-        if before.is_some_and(|before| before.said_at > said_at) || (grows && !self.may_grow(number, Growth::Progress))
+        if before.is_some_and(|before| before.said_at > said_at)
+            || (more > 0 && !self.has_room_for_checkpoint(number, more))
         {
             return;
         }

@@ -23,6 +23,12 @@ fn memory<'a>(
     rows.map(|bytes| ROW_MEMORY + bytes).sum()
 }
 
+impl JobCheckpointRow {
+    pub(crate) fn memory(&self) -> u64 {
+        ROW_MEMORY + self.data.len() as u64
+    }
+}
+
 impl JobNotes {
     /// Returns the memory that these notes use while their job is resident.
     pub(crate) fn memory(&self) -> u64 {
@@ -31,8 +37,18 @@ impl JobNotes {
 }
 
 impl Notes {
-    pub(crate) fn memory_of(&self, job: JobId) -> u64 {
-        memory(self.progress.get(&job), self.checkpoints.get(&job), self.logs_of(job))
+    /// Returns the memory of a job's progress and logs, and that of its resident checkpoint.
+    pub(crate) fn memory_of(&self, job: JobId) -> (u64, u64) {
+        (
+            memory(self.progress.get(&job), None, self.logs_of(job)),
+            self.checkpoints.get(&job).map_or(0, JobCheckpointRow::memory),
+        )
+    }
+
+    /// Removes a job's progress and logs.
+    pub(crate) fn forget_diagnostics(&mut self, job: JobId) {
+        self.forget_progress(job);
+        self.take_logs(job);
     }
 
     pub(crate) fn take_all(&mut self, job: JobId) -> JobNotes {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::event::EventWait;
 use crate::jobs::job::{JobRow, JobState};
+use crate::memory::Shortage;
 use crate::protocol::ids::{JobId, Millis, Name, NodeId, SessionId, Timestamp};
 use crate::rollout::RolloutKey;
 use crate::step::Step;
@@ -140,6 +141,8 @@ pub enum WaitReason {
         /// The first few of these steps.
         first: Vec<Step>,
     },
+    /// The job's tenant has no room for it to start.
+    Shortage(Shortage),
 }
 
 /// Describes the unique key that a job is waiting for, and the job that currently holds it.

@@ -58,6 +58,8 @@ pub struct TenantView {
     pub suspended: Option<Name>,
     /// The size of the tenant's live jobs, which counts towards its share of `backlog_limit`.
     pub backlog_bytes: u64,
+    /// The number of ordering keys that the tenant's dead jobs hold.
+    pub held_orders: u64,
 }
 
 /// A queue, as returned by queries.

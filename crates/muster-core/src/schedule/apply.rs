@@ -10,7 +10,7 @@ use crate::apply::out_of_range;
 use crate::collections::refs::TenantRef;
 use crate::core::Core;
 use crate::level::Feature;
-use crate::memory::Demand;
+use crate::memory::{Claim, Demand};
 use crate::protocol::hash::{Effect, digest, text};
 use crate::protocol::ids::{Millis, Name, TenantId, Timestamp};
 use crate::protocol::reply::{Refusal, Reply};
@@ -181,6 +181,7 @@ impl Core {
         };
         if let (Some(row), Some(ticks)) = (schedules.rows.remove(&id), schedules.ticks.remove(&id)) {
             schedules.due.remove(row.tenant, &(ticks.due, id));
+            schedules.owned.count_waiting(&row, ticks.waiting.len(), 0);
             schedules.owned.remove(&row);
         }
         self.effects.note(Effect::ScheduleGone, id, 0);
@@ -263,6 +264,13 @@ impl Core {
         let id = self.schedule_id(tenant, name)?;
         let now = self.time_of_day();
         let waiting = self.schedules.ticks.get(&id).map_or(0, |ticks| ticks.waiting.len());
+        if let Some(row) = self.schedules.rows.get(&id).filter(|_| self.has(Feature::Pacing)) {
+            self.check_claim(
+                TenantRef::of(row.tenant),
+                Claim::New,
+                instants.len() as u64 * super::RUN_MEMORY,
+            )?;
+        }
         if instants.len() + waiting > BACKFILL_MAX {
             let allowed = worded!(
                 self,

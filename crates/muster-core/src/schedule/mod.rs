@@ -49,6 +49,8 @@ pub(crate) struct Schedules {
 pub(crate) struct Owned {
     counts: TenantTotals,
     pub(crate) memory: TenantTotals,
+    /// The memory of the runs that are waiting to be enqueued.
+    pub(crate) waiting: TenantTotals,
 }
 
 impl Owned {
@@ -60,6 +62,14 @@ impl Owned {
     fn remove(&mut self, row: &ScheduleRow) {
         self.counts.remove(row.tenant, 1);
         self.memory.remove(row.tenant, memory(&row.spec));
+    }
+
+    /// Records that the number of a schedule's waiting runs has changed.
+    fn count_waiting(&mut self, row: &ScheduleRow, before: usize, after: usize) {
+        if before != after {
+            self.waiting.add(row.tenant, after as u64 * RUN_MEMORY);
+            self.waiting.remove(row.tenant, before as u64 * RUN_MEMORY);
+        }
     }
 
     fn count_of(&self, tenant: TenantId) -> u64 {
@@ -74,6 +84,8 @@ fn memory(spec: &ScheduleSpec) -> u64 {
 /// The memory overhead in bytes of a schedule and its records of recent runs, excluding the bytes of its job, as
 /// measured by `examples/schedule_speed`.
 const SCHEDULE_MEMORY: u64 = 2_048;
+/// The memory of a waiting run in bytes.
+const RUN_MEMORY: u64 = 32;
 
 /// A schedule's definition and its progress, as returned by queries.
 #[derive(Clone, Debug)]
@@ -128,6 +140,7 @@ impl Schedules {
             }
             reschedule(&mut self.due, row, NEVER, ticks.due);
             self.owned.add(row);
+            self.owned.count_waiting(row, 0, ticks.waiting.len());
         }
         if self.ticks.len() != self.rows.len() {
             return Err("there are ticks without a schedule".to_owned());
@@ -162,9 +175,10 @@ impl Schedules {
     fn change_ticks<T>(&mut self, id: ScheduleId, change: impl FnOnce(&ScheduleRow, &mut TicksRow) -> T) -> Option<T> {
         let row = self.rows.get(&id)?;
         self.ticks.change(&id, |ticks| {
-            let before = ticks.due;
+            let (before, waiting) = (ticks.due, ticks.waiting.len());
             let result = change(row, ticks);
             reschedule(&mut self.due, row, before, ticks.due);
+            self.owned.count_waiting(row, waiting, ticks.waiting.len());
             result
         })
     }
@@ -306,6 +320,7 @@ impl Core {
             rebuilt.names.insert((row.tenant, row.name.clone()), id);
             reschedule(&mut rebuilt.due, row, NEVER, ticks.due);
             rebuilt.owned.add(row);
+            rebuilt.owned.count_waiting(row, 0, ticks.waiting.len());
             holds(self.tenant_name(row.tenant).is_some(), || {
                 format!("schedule {id} has no owner")
             })?;

@@ -9,6 +9,7 @@ use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, JobState, Origin};
 use crate::level::Feature;
+use crate::memory::Claim;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{Millis, Name, TenantId, Timestamp};
 use crate::protocol::query::Acceptance;
@@ -120,6 +121,10 @@ impl Core {
         // With `CatchUp::All`, a late tick must not be skipped just because other late ticks are running.
         let is_late = row.due(instant).saturating_add(LATE) < now;
         let catches_up = in_backlog.is_some() || (is_late && matches!(row.spec.catch_up, CatchUp::All { .. }));
+        // A tick is new work, so it is rejected if earlier runs are still waiting and there is no memory to record it.
+        if waiting > 0 && self.has(Feature::Pacing) && !self.has_room(TenantRef::of(row.tenant), Claim::Wait) {
+            return self.record_tick(id, record((instant, instant), 1, now, Cause::Tick, TickOutcome::Missed));
+        }
         let skipped = match row.spec.overlap {
             _ if waiting >= BACKFILL_MAX => true,
             Overlap::Skip | Overlap::BufferOne if catches_up => false,
@@ -199,7 +204,7 @@ impl Core {
                 return;
             };
             let now = self.time_of_day();
-            match self.run_schedule(id, run) {
+            match self.as_scheduled_run(row.tenant, |core| core.run_schedule(id, run)) {
                 // The quota will admit the run once other jobs have finished.
                 Err(Refusal::QuotaExceeded { excess, .. }) if excess.retry_after != 0 => {
                     let retry_at = now.saturating_add(excess.retry_after.max(RETRY_DELAY));

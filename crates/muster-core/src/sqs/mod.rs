@@ -177,9 +177,15 @@ impl Core {
     }
 
     /// Returns the message of the selected generations that has been available for the longest time.
-    fn first_message(&self, lanes: &[LaneRef], is_selected: impl Fn(u64) -> bool) -> Option<JobRef> {
-        let lanes = self.selected_lanes(lanes, is_selected);
-        lanes.filter_map(|lane| lane.first(0)).min().map(|(_, job)| job)
+    fn first_message(&mut self, lanes: &[LaneRef], is_selected: impl Fn(u64) -> bool) -> Option<JobRef> {
+        let lanes = lanes
+            .iter()
+            .filter_map(|number| Some((self.dispatch.lanes().get(*number)?, *number)));
+        let selected = lanes.filter(|(lane, _)| is_selected(self.generation_of(lane)));
+        let (_, lane) = selected
+            .filter_map(|(lane, number)| Some((lane.next(0)?, number)))
+            .min()?;
+        self.load_next_job(lane, 0)
     }
 
     pub(crate) fn check_sqs(&self) -> Result<(), String> {

@@ -49,7 +49,11 @@ impl Core {
         same("the index of steps", &self.steps.index, &rebuilt)?;
         for orphan in self.steps.orphans.iter() {
             let job = orphan.job;
-            let is_orphan = self.is_live(job) && self.steps.parents_of(job).next().is_none();
+            let is_orphan = self.is_live(job)
+                && (self.steps.parents_of(job).next().is_none()
+                    || self
+                        .resident_number(job)
+                        .is_some_and(|job| self.jobs[job].awaits_cancellation()));
             holds(is_orphan, || format!("job {job} is not an orphan"))?;
         }
         self.jobs.iter().try_for_each(|(number, _)| self.check_steps_of(number))

@@ -10,7 +10,7 @@ use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobRow, JobSpec, JobState, OrderingKey, OrderingPolicy};
 use crate::jobs::order::NO_ORDER;
-use crate::memory::Growth;
+use crate::level::Feature;
 use crate::protocol::ids::{JobId, Name};
 use crate::protocol::reply::Refusal;
 use crate::ranges::{CHILD_DEPTH_MAX, STEPS_BYTES_MAX};
@@ -96,9 +96,8 @@ impl Core {
             }
             check_options(child)?;
         }
-        // Detached children may exceed the tenant's share of the backlog, so that their parent can finish.
-        let refusal = if children.iter().all(|child| child.owning_parent().is_none()) {
-            self.as_growth_of(parent, |core| core.first_refusal(children, None))
+        let refusal = if self.has(Feature::Pacing) || children.iter().all(|child| child.owning_parent().is_none()) {
+            self.as_children_of(parent, |core| core.first_refusal(children, None))
         } else {
             self.first_refusal(children, None)
         };
@@ -160,10 +159,10 @@ impl Core {
 
     /// Returns whether a job may start a child although the tenant's quota or share of memory is full. Otherwise, parents
     /// that fill the quota would all wait for children that can never be accepted.
-    fn may_exceed_quota(&self, parent: JobRef, child: &JobSpec, refusal: &Refusal) -> bool {
+    fn may_exceed_quota(&mut self, parent: JobRef, child: &JobSpec, refusal: &Refusal) -> bool {
         let is_full = match refusal {
             Refusal::QuotaExceeded { excess, .. } => excess.bound != QuotaBound::EnqueueRate && excess.retry_after != 0,
-            Refusal::MemoryFull(_) | Refusal::BacklogFull(_) => self.may_grow(parent, Growth::Progress),
+            Refusal::MemoryFull(_) | Refusal::BacklogFull(_) => self.has_room_for_one_child(parent, child),
             _ => false,
         };
         is_full && self.ancestors(parent, |_, _| true).len() <= CHILD_DEPTH_MAX && !self.is_fanning_out(parent, child)
@@ -204,13 +203,12 @@ impl Core {
         self.load_parent_of(TenantRef::of(child.tenant), child.spec.id);
         let waiting: Vec<Key> = self.steps.parents_of(child.spec.id).cloned().collect();
         for key in waiting {
-            let is_full = self.is_memory_exhausted() || self.needs_reserve(child.tenant, child.result.len() as u64);
-            let is_too_large = is_full && !self.is_small(key.0, child.result.len());
+            let error = self.legacy_child_error(key.0, child);
             self.complete_step(&key, |step, used| {
                 step.finish_with(child, used);
-                if is_too_large {
+                if let Some(error) = error {
                     step.result = Bytes::new();
-                    step.fail(memory_full(child));
+                    step.fail(error);
                 }
             });
         }
@@ -220,11 +218,13 @@ impl Core {
     pub(crate) fn cancel_orphans(&mut self) {
         let mut removed = 0;
         while removed < ORPHANS_MAX
+            && !self.is_entry_full()
             && let Some(orphan) = self.steps.orphans.remove_first()
         {
             let number = self.live_number(orphan.job);
             removed += 1 + self.steps.totals(orphan.job).rows;
-            let is_owned = |number: &JobRef| !self.jobs[*number].spec.is_shared();
+            let is_owned =
+                |number: &JobRef| !self.jobs[*number].spec.is_shared() || self.jobs[*number].awaits_cancellation();
             if let Some(number) = number.filter(is_owned) {
                 self.cancel_live(self.tenant_of_job(number), number, None);
             }
@@ -258,16 +258,4 @@ fn check_options(child: &JobSpec) -> Result<(), Refusal> {
         return Ok(());
     };
     Err(out_of_range(&format!("steps.child.job.{field}"), value, allowed))
-}
-
-fn memory_full(child: &JobRow) -> JobError {
-    let message = format!(
-        "the tenant had no memory left for the child's result of {} bytes; a redrive reads it from the history",
-        child.result.len()
-    );
-    JobError {
-        class: "MemoryFull".into(),
-        message: message.into(),
-        details: "".into(),
-    }
 }

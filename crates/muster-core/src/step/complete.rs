@@ -6,21 +6,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::row::{Envelope, OrphanRow, Step, StepRow, StepSource, StepState};
-use super::table::{BYTES_BEYOND_SHARE, Key};
+use super::table::Key;
 
 use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::event::ReceivedEvent;
 use crate::jobs::job::{JobError, JobRow, JobState};
-use crate::jobs::live::Job;
-use crate::memory::Growth;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{JobId, LogIndex, Name, TenantId};
-use crate::protocol::reply::{Event, Refusal};
+use crate::protocol::reply::Event;
 use crate::ranges::{STEP_BYTES_MAX, STEPS_BYTES_MAX};
-
-/// The size up to which a step's data is also exempt from the share, so that a job with large steps can still wait.
-const SMALL_STEP_BYTES: usize = 256;
 
 impl Step {
     /// Completes the step with `result`, or fails it if the result is too large for a job whose steps already have
@@ -66,42 +61,6 @@ impl Core {
     /// Returns the position for the next step that a job opens or completes.
     pub(super) fn next_position(&self, job: JobId) -> u32 {
         self.steps.totals(job).last_position + 1
-    }
-
-    /// Returns whether a job may store `bytes` more bytes of step data even if its tenant has used its share of the memory.
-    pub(super) fn is_small(&self, job: JobId, bytes: usize) -> bool {
-        bytes <= SMALL_STEP_BYTES || self.steps.bytes_of(job) + bytes as u64 <= BYTES_BEYOND_SHARE
-    }
-
-    /// Returns whether a running job may store a result beyond its tenant's share, because partly finished jobs could
-    /// otherwise fill it and all wait for each other. That job is the one with the largest steps. It may be waiting for a
-    /// long time or for another job, so the largest running job may also proceed, but not into the reserve.
-    pub(super) fn may_exceed_share(&self, number: JobRef, memory: u64) -> bool {
-        let (id, tenant) = (self.jobs[number].spec.id, self.tenant_of_job(number).id());
-        // Jobs that are not pinned may be cold on some replicas. Running jobs are pinned.
-        let is_largest_of = |counts: fn(&Job) -> bool| {
-            let mut jobs = self.steps.largest(tenant).filter_map(|job| self.resident_number(job));
-            jobs.find(|number| counts(&self.jobs[*number]))
-                .is_none_or(|largest| self.jobs[largest].spec.id == id)
-        };
-        self.may_grow(number, Growth::Progress)
-            && (is_largest_of(|job| job.is_pinned)
-                || (is_largest_of(|job| job.run.is_some()) && !self.needs_reserve(tenant, memory)))
-    }
-
-    /// Checks that a job may use `memory` more bytes for steps or signals that have `bytes` bytes of data.
-    pub(super) fn check_step_memory(&self, number: JobRef, bytes: usize, memory: u64) -> Result<(), Refusal> {
-        if self.is_small(self.jobs[number].spec.id, bytes) && self.may_grow(number, Growth::Progress) {
-            return Ok(());
-        }
-        self.check_step_share(number, memory)
-    }
-
-    /// Checks that `memory` more bytes for a job's steps fit into its tenant's share of the memory.
-    pub(super) fn check_step_share(&self, number: JobRef, memory: u64) -> Result<(), Refusal> {
-        let tenant = self.tenants[self.tenant_of_job(number)].row.id;
-        let budget = self.budget_for_progress(number).filter(|_| !self.entry.admitted);
-        budget.map_or(Ok(()), |budget| self.admit_memory(budget, tenant, memory))
     }
 
     /// Stores a new or changed step as it is.

@@ -64,11 +64,7 @@ impl Core {
                 .ok_or(Refusal::StepKept { name: step.name });
         }
         self.check_step_limits(report.job, 1, step.bytes())?;
-        if let Err(refusal) = self.check_step_memory(number, step.result.len(), step.memory())
-            && !self.may_exceed_share(number, step.memory())
-        {
-            return Err(refusal);
-        }
+        self.admit_step(number, &step)?;
         step.opened = self.next_position(report.job);
         let position = step.opened;
         self.record_step(number, step, position);

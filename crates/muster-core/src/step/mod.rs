@@ -15,6 +15,7 @@ mod row;
 mod signal;
 mod suspend;
 mod table;
+mod totals;
 
 pub use command::{NewSignal, NewStep, NewWait, OpenSteps, StepCommand, StepReport};
 pub use row::{Envelope, OrphanRow, Step, StepId, StepRow, StepSource, StepState};
@@ -22,3 +23,4 @@ pub(crate) use table::Steps;
 
 #[cfg(test)]
 mod tests;
+pub(crate) use totals::ColdSteps;

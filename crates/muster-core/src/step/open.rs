@@ -153,12 +153,7 @@ impl Core {
                 pins_job = true;
             }
         }
-        let memory = steps().map(Step::memory).sum::<u64>() + bytes as u64;
-        if pins_job {
-            // A job cannot be evicted while it waits for an event, so a cold backlog of such jobs could fill the memory.
-            return self.check_step_share(number, memory);
-        }
-        self.check_step_memory(number, bytes, memory)
+        self.check_waits_fit(number, steps().map(Step::memory).sum(), bytes, pins_job)
     }
 
     /// Returns the event that a new wait receives at once: that of the step which it continues, or else the retained one.

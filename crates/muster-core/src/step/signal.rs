@@ -4,7 +4,6 @@ use super::command::NewSignal;
 use super::row::{Envelope, Step, StepSource, StepState};
 use crate::apply::out_of_range;
 use crate::core::Core;
-use crate::memory::Growth;
 use crate::protocol::ids::{JobId, Name};
 use crate::protocol::reply::{Refusal, Reply};
 use crate::ranges::{SIGNALS_BYTES_MAX, SIGNALS_MAX, STEP_BYTES_MAX, STEP_NAME_MAX};
@@ -30,6 +29,10 @@ impl Core {
         let known = self.known(job).filter(|(owner, ..)| *owner == tenant);
         let (_, state, _) = known.ok_or(Refusal::UnknownJob(job))?;
         let number = self.live_number(job).ok_or(Refusal::JobFinished { job, state })?;
+        if self.jobs[number].run.is_none() && self.steps.totals(job).last_index != self.entry.index {
+            self.admit_bulk(tenant, self.jobs[number].pinned_saved_work())?;
+        }
+        self.load_steps(number);
         if let Some(number) = signal.find_in(self.steps.of(job))? {
             return Ok(Reply::Signalled { number, existed: true });
         }
@@ -45,10 +48,7 @@ impl Core {
         }));
         step.result = signal.payload.data;
         self.check_signal_limits(job, &step, is_awaited)?;
-        if !is_awaited {
-            self.check_growth(number, Growth::Optional, step.memory())?;
-        }
-        self.check_step_memory(number, step.result.len(), step.memory())?;
+        self.check_signal(number, &step, is_awaited)?;
         self.move_inline_steps(number);
         let signal_number = step.signal_number();
         self.record_step(number, step, self.next_position(job));

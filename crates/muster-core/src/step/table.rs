@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::row::{OrphanRow, Step, StepId, StepRow, StepSource};
+use super::totals::{ColdSteps, Totals};
 use crate::collections::timer_queue::TimerQueue;
 use crate::jobs::timer::replicated;
 use crate::jobs::timer::timer_owner;
+use crate::legacy::BYTES_BEYOND_SHARE;
 
 use crate::protocol::ids::{JobId, LogIndex, Name, TenantId, Timestamp};
 use crate::storage::rows::{Rows, Stored};
@@ -13,10 +15,6 @@ use crate::storage::rows::{Rows, Stored};
 /// The memory overhead of a step in bytes, excluding its text and result: its row, its index entries and its share of
 /// the job's totals.
 const STEP_MEMORY: u64 = 512;
-
-/// The size of steps and signals that a job may store even if its tenant has used its share of the memory, because
-/// they help the job to finish.
-pub(super) const BYTES_BEYOND_SHARE: u64 = 64 << 10;
 
 /// The key of a step's row: the job, the signal number and the name.
 pub(super) type Key = <StepRow as Stored>::Key;
@@ -33,58 +31,8 @@ pub(crate) struct Steps {
     pub(crate) rows: Rows<StepRow>,
     pub(crate) orphans: Rows<OrphanRow>,
     pub(super) index: Index,
-}
-
-/// Counts and sizes of one job's steps.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Totals {
-    /// The number of steps and signals.
-    pub(super) rows: usize,
-    /// The greatest position. Like `last_index`, it never decreases, because a job's rows are removed all at once.
-    pub(super) last_position: u32,
-    /// The log index of the latest change.
-    pub(super) last_index: LogIndex,
-    /// The number of steps that the handler has stored or opened.
-    pub(super) steps: usize,
-    /// The size of the steps other than signals.
-    pub(super) step_bytes: usize,
-    /// The number of signals that have arrived.
-    pub(super) signals: usize,
-    /// The size of the signals, including the waits for them.
-    pub(super) signal_bytes: usize,
-    /// The number of waits that the handler has opened.
-    pub(super) waits: usize,
-    /// The number of pending steps that wait for an event.
-    open_events: usize,
-    /// The memory that the rows use, in bytes.
-    memory: usize,
-}
-
-impl Totals {
-    fn bytes(&self) -> u64 {
-        (self.step_bytes + self.signal_bytes) as u64
-    }
-
-    fn update(&mut self, step: &Step, sign: isize) {
-        let is_signal = step.signal_number() != 0;
-        let add = |total: &mut usize, applies: bool, amount: usize| {
-            *total = total.wrapping_add_signed(sign * if applies { amount as isize } else { 0 });
-        };
-        self.last_position = self.last_position.max(step.opened).max(step.position);
-        self.last_index = self.last_index.max(step.index);
-        add(&mut self.rows, true, 1);
-        add(&mut self.steps, step.opened != 0, 1);
-        add(&mut self.step_bytes, !is_signal, step.bytes());
-        add(&mut self.signals, is_signal && step.envelope.is_some(), 1);
-        add(&mut self.signal_bytes, is_signal, step.bytes());
-        add(&mut self.waits, step.opened_at != 0, 1);
-        add(
-            &mut self.open_events,
-            step.is_pending() && matches!(step.source, StepSource::Event { .. }),
-            1,
-        );
-        add(&mut self.memory, true, step.memory() as usize);
-    }
+    /// The resident jobs whose completed steps are cold. The index does not contain those steps.
+    pub(crate) cold: BTreeMap<JobId, ColdSteps>,
 }
 
 /// The values that are derived from the steps' rows.
@@ -207,14 +155,15 @@ impl Steps {
         Some(row.step)
     }
 
-    /// Returns a job's steps in the order of their ids.
+    /// Returns a job's resident steps in the order of their ids.
     pub(crate) fn of(&self, job: JobId) -> impl Iterator<Item = &Step> {
         let rows = self.rows.after(Some((job, 0, Name::default())));
         rows.take_while(move |row| row.job == job).map(|row| &row.step)
     }
 
     pub(super) fn totals(&self, job: JobId) -> Totals {
-        self.index.totals.get(&job).copied().unwrap_or_default()
+        let resident = self.index.totals.get(&job).copied().unwrap_or_default();
+        self.cold.get(&job).map_or(resident, |cold| resident.plus(cold.totals))
     }
 
     /// Returns the bytes of a job's steps and signals that count towards its tenant's quota.
@@ -223,7 +172,7 @@ impl Steps {
     }
 
     /// Returns a tenant's jobs whose steps exceed [`BYTES_BEYOND_SHARE`], starting with the largest.
-    pub(super) fn largest(&self, tenant: TenantId) -> impl Iterator<Item = JobId> {
+    pub(crate) fn largest(&self, tenant: TenantId) -> impl Iterator<Item = JobId> {
         let own = (tenant, 0, JobId(0))..=(tenant, u64::MAX, JobId(u128::MAX));
         self.index.large.range(own).rev().map(|(.., job)| *job)
     }
@@ -274,14 +223,39 @@ impl Steps {
         self.totals(job).open_events > 0
     }
 
-    pub(crate) fn memory_of(&self, job: JobId) -> u64 {
-        self.totals(job).memory as u64
+    /// Returns the memory of a job's pending steps, and that of its completed steps.
+    pub(crate) fn memory_of(&self, job: JobId) -> (u64, u64) {
+        let totals = self.totals(job);
+        (totals.pending_memory as u64, totals.completed_memory as u64)
     }
 
     /// Removes and returns all steps of a job.
     pub(crate) fn take_all(&mut self, job: JobId) -> Vec<Step> {
         let keys: Vec<Key> = self.of(job).map(|step| key(job, &step.id())).collect();
         keys.iter().filter_map(|key| self.remove(key)).collect()
+    }
+
+    /// Removes and returns the steps of a job that are not pending.
+    pub(crate) fn take_completed(&mut self, job: JobId) -> Vec<Step> {
+        if self
+            .index
+            .totals
+            .get(&job)
+            .is_none_or(|totals| totals.completed_memory == 0)
+        {
+            return Vec::new();
+        }
+        let keys: Vec<Key> = self
+            .of(job)
+            .filter(|step| !step.is_pending())
+            .map(|step| key(job, &step.id()))
+            .collect();
+        let completed = keys.iter().filter_map(|key| self.remove(key)).collect();
+        // A removal does not lower the maxima.
+        let mut rest = Totals::default();
+        self.of(job).for_each(|step| rest.update(step, 1));
+        self.index.totals.entry(job).and_modify(|totals| *totals = rest);
+        completed
     }
 
     pub(crate) fn put_all(&mut self, tenant: TenantId, job: JobId, steps: Vec<Step>) {

@@ -79,6 +79,7 @@ impl Core {
             core.restore_lease(number);
         }
         core.entry.unmarked = Vec::new();
+        core.restore_cold_steps(Arc::clone(&cold)).map_err(unreadable)?;
         core.restore_unique_keys()?;
         core.restore_workflows()?;
         core.restore_cold(cold).map_err(unreadable)?;
@@ -241,7 +242,7 @@ impl Core {
             let tenant = self.number_of(row.tenant, "an ordering key")?;
             let queue = self.queue_number(tenant, &row.queue);
             self.queues[queue].held_orders.insert(row.key.clone());
-            self.held_orders += 1;
+            self.change_overhead(tenant, |overhead| overhead.held_orders += 1);
             let order = self.order_number(queue, &row.key);
             self.orders[order].held = Some((row.held_by, row.sequence));
             self.dirty.orders.restored((tenant, row.queue, row.key));

@@ -21,6 +21,11 @@ use crate::identity::KeyRow;
 use crate::jobs::debug::DebugRow;
 use crate::jobs::job::{JobRow, JobState};
 use crate::long_running::LeaseRow;
+#[cfg(test)]
+use crate::memory::{
+    Charge::{Bounded, Evictable, To, WithJob},
+    MemoryCause,
+};
 use crate::notes::{JobCheckpointRow, JobLogRow, SaidRow};
 use crate::protocol::command::{KindVersions, SessionSpec, TenantSettings};
 use crate::protocol::ids::{JobId, LogIndex, Name, NodeId, SessionId, TenantId, Timestamp};
@@ -43,21 +48,24 @@ use crate::workflow::{ParentRow, WorkflowRow};
 /// type that it holds, and the parts of its key. The tag is the position in the list, so new kinds are added at the
 /// end.
 ///
-/// Each line ends with the owner: `cluster`, or `tenant(OWNER, EXPORT)` with the [`Owner`] of a row and its treatment
-/// in a tenant's export. A row with entries for several tenants belongs to the cluster.
+/// Each line names the owner: `cluster`, or `tenant(OWNER, EXPORT)` with the [`Owner`] of a row and its treatment
+/// in a tenant's export. A row with entries for several tenants belongs to the cluster. The line ends with the
+/// `Charge` that limits the memory of these rows.
 macro_rules! row_kinds {
     (@owner cluster) => { Owner::Cluster };
     (@owner tenant $find:expr) => { $find };
     (@export cluster) => { None };
     (@export tenant $export:expr) => { Some($export) };
     ($($(#[$about:meta])* $tag:literal $kind:ident($held:ty) $row:ident $(: $($part:ident $type:ty = $value:expr),+)?
-        => $owner:ident $(($find:expr, $export:expr))?;)+) => {
+        => $owner:ident $(($find:expr, $export:expr))?, $charge:expr;)+) => {
         /// Every kind of stored row and its treatment in a tenant's export, in the order of the tags that identify the
         /// kinds in encoded keys.
         pub(crate) const ROW_KINDS: &[RowKind] = &[$(RowKind {
             #[cfg(test)]
             name: stringify!($kind),
             export: row_kinds!(@export $owner $($export)?),
+            #[cfg(test)]
+            charge: $charge,
         },)+];
 
         /// A unit of persisted state.
@@ -135,135 +143,135 @@ macro_rules! row_kinds {
 
 row_kinds! {
     /// The single row of cluster-wide counters, such as the applied log index, the replicated time and the state hash.
-    1 Meta(MetaRow) _row => cluster;
+    1 Meta(MetaRow) _row => cluster, Bounded;
     /// A tenant.
     2 Tenant(TenantRow) row: id TenantId = row.id
-        => tenant(Owner::Tenant(row.id), As(&[Record::Tenant]));
+        => tenant(Owner::Tenant(row.id), As(&[Record::Tenant])), Bounded;
     /// A queue that has settings. Other queues have no row and exist only while they have jobs.
     3 Queue(QueueRow) row: tenant TenantId = row.tenant, queue Name = row.queue.clone()
-        => tenant(Owner::Tenant(row.tenant), As(&[Record::Queue]));
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::Queue])), To(MemoryCause::Routing);
     /// A live job.
     4 Job(Arc<JobRow>) row: id JobId = row.spec.id
-        => tenant(Owner::Tenant(row.tenant), As(&[Record::Job]));
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::Job])), WithJob;
     /// An open worker session.
-    5 Session(SessionRow) row: id SessionId = row.spec.session => cluster;
+    5 Session(SessionRow) row: id SessionId = row.spec.session => cluster, Bounded;
     /// The jobs that finished in one log entry, from which the in-memory list of recently finished jobs is restored.
-    6 Ended(EndedRow) row: index LogIndex = row.index => cluster;
+    6 Ended(EndedRow) row: index LogIndex = row.index => cluster, Bounded;
     /// The mean run time of a tenant's job kind, which fair sharing uses to estimate the cost of an attempt.
     7 KindCost(KindCostRow) row: tenant TenantId = row.tenant, kind Name = row.kind.clone()
-        => tenant(Owner::Tenant(row.tenant), Omitted("run_time_estimate"));
+        => tenant(Owner::Tenant(row.tenant), Omitted("run_time_estimate")), Bounded;
     /// A limit rule.
     8 Limit(LimitRule) row: selector LimitSelector = row.selector.clone()
-        => tenant(Owner::of_limit(&row.selector), As(&[Record::Limit]));
+        => tenant(Owner::of_limit(&row.selector), As(&[Record::Limit])), Bounded;
     /// A limiter that is not in its initial state. The cluster's limiter has tenant 0, and cluster and tenant limiters
     /// have an empty name.
     9 Gate(GateRow) row: level LimitLevel = row.level, tenant TenantId = row.tenant, name Name = row.name.clone()
-        => tenant(Owner::of(row.tenant), Omitted("limiter_state"));
+        => tenant(Owner::of(row.tenant), Omitted("limiter_state")), To(MemoryCause::Routing);
     /// An ordering key that is blocked by a dead job.
     10 Order(OrderRow) row: tenant TenantId = row.tenant, queue Name = row.queue.clone(), key Name = row.key.clone()
-        => tenant(Owner::Tenant(row.tenant), Omitted("blocked_ordering_key"));
+        => tenant(Owner::Tenant(row.tenant), Omitted("blocked_ordering_key")), Evictable;
     /// The fair-share state of a fleet: the workers that serve the same tenants, queues and kinds.
-    11 Fleet(FleetRow) row: id u64 = row.id => cluster;
+    11 Fleet(FleetRow) row: id u64 = row.id => cluster, Bounded;
     /// A node that is, was or is about to be a member of the cluster.
-    12 Node(NodeRow) row: node NodeId = row.node => cluster;
+    12 Node(NodeRow) row: node NodeId = row.node => cluster, Bounded;
     /// A token that permits a node to join the cluster.
-    13 JoinToken(JoinTokenRow) row: node NodeId = row.node, hash TokenHash = row.hash => cluster;
+    13 JoinToken(JoinTokenRow) row: node NodeId = row.node, hash TokenHash = row.hash => cluster, Bounded;
     /// The single row that records changes of the cluster's membership.
-    14 Changes(ChangesRow) _row => cluster;
+    14 Changes(ChangesRow) _row => cluster, Bounded;
     /// An administrative request that was applied, and its reply, so that a retry is recognised.
-    15 Request(RequestRow) row: index LogIndex = row.index, position u32 = row.position => cluster;
+    15 Request(RequestRow) row: index LogIndex = row.index, position u32 = row.position => cluster, Bounded;
     /// An API key.
     16 Key(KeyRow) row: id u64 = row.id
-        => tenant(Owner::of_key(row), Omitted("api_key"));
+        => tenant(Owner::of_key(row), Omitted("api_key")), Bounded;
     /// The single row of retention rules and size limits for finished jobs.
-    17 History(HistoryRow) _row => cluster;
+    17 History(HistoryRow) _row => cluster, Bounded;
     /// The progress that the latest attempt of a live job has reported.
     18 Said(SaidRow) row: job JobId = row.job
-        => tenant(Owner::Job(row.job), As(&[Record::Job]));
+        => tenant(Owner::Job(row.job), As(&[Record::Job])), WithJob;
     /// The job checkpoint that an attempt saved for the next attempt.
     19 JobCheckpoint(JobCheckpointRow) row: job JobId = row.job
-        => tenant(Owner::Job(row.job), Omitted("job_checkpoint"));
+        => tenant(Owner::Job(row.job), Omitted("job_checkpoint")), WithJob;
     /// The cancellation grace period of a queue or kind.
     20 Grace(GraceRow) row: tenant TenantId = row.tenant, level LimitLevel = row.level, name Name = row.name.clone()
-        => tenant(Owner::Tenant(row.tenant), As(&[Record::CancelGrace]));
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::CancelGrace])), Bounded;
     /// A unique key that is held for a fixed time.
     21 UniqueKey(UniqueRow) row: tenant TenantId = row.tenant, kind Name = row.kind.clone(), key Name = row.key.clone()
-        => tenant(Owner::Tenant(row.tenant), Omitted("unique_key_reservation"));
+        => tenant(Owner::Tenant(row.tenant), Omitted("unique_key_reservation")), To(MemoryCause::UniqueKeys);
     /// The groups of jobs with the same error in which a tenant most recently had dead jobs.
     22 DeadGroups(DeadGroupsRow) row: tenant TenantId = row.tenant
-        => tenant(Owner::Tenant(row.tenant), Omitted("dead_group"));
+        => tenant(Owner::Tenant(row.tenant), Omitted("dead_group")), Bounded;
     /// A bulk redrive that is in progress or finished recently.
     23 Redrive(RedriveRow) row: id u64 = row.what.id
-        => tenant(Owner::Tenant(row.tenant), Omitted("redrive"));
+        => tenant(Owner::Tenant(row.tenant), Omitted("redrive")), Bounded;
     /// The definition of a schedule.
     24 Schedule(ScheduleRow) row: id u64 = row.id
-        => tenant(Owner::Tenant(row.tenant), As(&[Record::Schedule]));
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::Schedule])), To(MemoryCause::Schedules);
     /// The progress of a schedule: its next scheduled time, its pending runs and its recent outcomes.
     25 Ticks(TicksRow) row: id u64 = row.id
-        => tenant(Owner::Schedule(row.id), As(&[Record::Schedule]));
+        => tenant(Owner::Schedule(row.id), As(&[Record::Schedule])), To(MemoryCause::Schedules);
     /// A calendar: a named set of days on which schedules do not run.
     26 Calendar(CalendarRow) row: tenant TenantId = row.tenant, name Name = row.name.clone()
-        => tenant(Owner::Tenant(row.tenant), As(&[Record::Calendar]));
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::Calendar])), Bounded;
     /// The single row of the audit log's replicated state.
-    27 Audit(AuditRow) _row => cluster;
+    27 Audit(AuditRow) _row => cluster, Bounded;
     /// The default job options of a queue or kind.
     28 Defaults(DefaultsRow) row: tenant TenantId = row.tenant, level LimitLevel = row.level, name Name = row.name.clone()
-        => tenant(Owner::Tenant(row.tenant), As(&[Record::Queue, Record::Kind]));
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::Queue, Record::Kind])), Bounded;
     /// The additional lease state of a running job that has a heartbeat timeout or is past its deadline.
     29 Lease(LeaseRow) row: job JobId = row.job
-        => tenant(Owner::Job(row.job), Omitted("lease"));
+        => tenant(Owner::Job(row.job), Omitted("lease")), WithJob;
     /// The lines that the handler logged during one attempt of a live job.
     30 JobLog(JobLogRow) row: job JobId = row.job, fence u64 = row.lease.fence()
-        => tenant(Owner::Job(row.job), Omitted("job_log"));
+        => tenant(Owner::Job(row.job), Omitted("job_log")), WithJob;
     /// A workflow that is in progress or finished recently.
     31 Workflow(WorkflowRow) row: tenant TenantId = row.tenant, id JobId = row.id
-        => tenant(Owner::Tenant(row.tenant), As(&[Record::Workflow]));
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::Workflow])), To(MemoryCause::Workflows);
     /// The outcome of a workflow job that has unfinished dependents.
     32 WorkflowParent(ParentRow) row: workflow JobId = row.workflow, position u32 = row.position
-        => tenant(Owner::Workflow(row.workflow), Omitted("workflow_input"));
+        => tenant(Owner::Workflow(row.workflow), Omitted("workflow_input")), To(MemoryCause::Workflows);
     /// The job counts for one time interval of the charts. The current minute has the key 0.
-    33 Chart(ChartRow) row: until u64 = row.until => cluster;
+    33 Chart(ChartRow) row: until u64 = row.until => cluster, Bounded;
     /// A batch that is in progress or finished recently.
     34 Batch(BatchRow) row: tenant TenantId = row.tenant, id JobId = row.id
-        => tenant(Owner::Tenant(row.tenant), As(&[Record::Batch]));
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::Batch])), To(MemoryCause::Batches);
     /// An event that is retained for jobs that are enqueued later.
     35 KeptEvent(KeptEventRow) row: tenant TenantId = row.tenant, name Name = row.name.clone(), key Name = row.key.clone()
-        => tenant(Owner::Tenant(row.tenant), Omitted("retained_event"));
+        => tenant(Owner::Tenant(row.tenant), Omitted("retained_event")), To(MemoryCause::Events);
     /// A rule that creates jobs from events.
     36 EventRule(EventRuleRow) row: tenant TenantId = row.tenant, name Name = row.rule.name.clone()
-        => tenant(Owner::Tenant(row.tenant), As(&[Record::EventRule]));
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::EventRule])), To(MemoryCause::Events);
     /// A tenant's job statistics for the current minute.
     37 Stats(StatsRow) row: tenant TenantId = row.tenant
-        => tenant(Owner::Tenant(row.tenant), Omitted("statistics"));
+        => tenant(Owner::Tenant(row.tenant), Omitted("statistics")), Bounded;
     /// An alert rule and its state.
     38 Alert(AlertRow) row: tenant TenantId = row.tenant, name Name = row.rule.name.clone()
-        => tenant(Owner::Tenant(row.tenant), As(&[Record::AlertRule]));
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::AlertRule])), Bounded;
     /// A rollout that gradually routes the jobs of a queue or kind to a new worker build.
     39 Rollout(RolloutRow) row: tenant TenantId = row.tenant, level LimitLevel = row.level, name Name = row.name.clone()
-        => tenant(Owner::of(row.tenant), As(&[Record::Rollout]));
+        => tenant(Owner::of(row.tenant), As(&[Record::Rollout])), Bounded;
     /// A job kind whose jobs are put into debug mode when they start.
     40 Debug(DebugRow) row: tenant TenantId = row.tenant, kind Name = row.kind.clone()
-        => tenant(Owner::Tenant(row.tenant), Omitted("debug_mode"));
+        => tenant(Owner::Tenant(row.tenant), Omitted("debug_mode")), Bounded;
     /// The single row of usage prices and the key that signs watch tokens.
-    41 Settings(SettingsRow) _row => cluster;
+    41 Settings(SettingsRow) _row => cluster, Bounded;
     /// Who paused a queue, kind or schedule, or suspended a tenant, and when.
     42 Pause(PauseRow) row: tenant TenantId = row.tenant, target u8 = row.target as u8, name Name = row.name.clone()
-        => tenant(Owner::Tenant(row.tenant), Omitted("pause_origin"));
+        => tenant(Owner::Tenant(row.tenant), Omitted("pause_origin")), Bounded;
     /// A tenant's quota on the total size of its finished jobs.
     43 HistoryQuota(HistoryQuotaRow) row: tenant TenantId = row.tenant
-        => tenant(Owner::Tenant(row.tenant), As(&[Record::HistoryQuota]));
+        => tenant(Owner::Tenant(row.tenant), As(&[Record::HistoryQuota])), Bounded;
     /// A step or signal of a live job.
     44 Step(StepRow) row: job JobId = row.job, signal u32 = row.step.signal_number(), name Name = row.step.name.clone()
-        => tenant(Owner::Job(row.job), As(&[Record::Job]));
+        => tenant(Owner::Job(row.job), As(&[Record::Job])), WithJob;
     /// A child job that is about to be cancelled, because its parent has finished.
     45 Orphan(OrphanRow) row: job JobId = row.job
-        => tenant(Owner::Job(row.job), Omitted("pending_cancellation"));
+        => tenant(Owner::Job(row.job), Omitted("pending_cancellation")), WithJob;
     /// An SQS queue.
     46 SqsQueue(Arc<SqsQueueRow>) row: tenant TenantId = row.tenant, name Name = row.name.clone()
-        => tenant(Owner::Tenant(row.tenant), Omitted("sqs_queue"));
+        => tenant(Owner::Tenant(row.tenant), Omitted("sqs_queue")), To(MemoryCause::SqsQueues);
     /// A purged or deleted SQS queue whose messages are being cancelled.
     47 SqsSweep(SqsSweepRow) row: tenant TenantId = row.tenant, queue Name = row.queue.clone()
-        => tenant(Owner::Tenant(row.tenant), Omitted("pending_cancellation"));
+        => tenant(Owner::Tenant(row.tenant), Omitted("pending_cancellation")), Bounded;
 }
 
 /// Implements `KeyPart` for id types by encoding the wrapped number.

@@ -10,6 +10,7 @@ use crate::core::{Core, DEFAULT_TENANT, SYSTEM_TENANT};
 use crate::history::{Purge, Removed};
 use crate::jobs::job::JobState;
 use crate::level::Feature;
+use crate::memory::MemoryCause;
 use crate::protocol::command::TenantSettings;
 use crate::protocol::hash::{Effect, text};
 use crate::protocol::ids::{JobId, Name, TenantId};
@@ -140,34 +141,20 @@ impl Core {
         }
         self.tenants[tenant].row.purged_jobs += ended as u64;
         self.mark_tenant(tenant);
-        let held = self.held_orders_of(tenant);
-        for (queue, key) in held.iter().take(CHUNK_MAX - ended).cloned() {
-            self.release_order(name.clone(), queue, key)?;
-        }
+        self.release_orders_of(tenant, CHUNK_MAX - ended)?;
         // Finishing these jobs can create batch callbacks, which must be included in the remaining count.
         self.settle_batches();
         let owner = &self.tenants[tenant];
-        let events = usize::from(self.waits.forget_of(owner.row.id, CHUNK_MAX));
-        let left = owner.live.total() as usize + held.len().saturating_sub(CHUNK_MAX - ended) + events;
-        Ok(Reply::Left { count: left as u64 })
-    }
-
-    fn held_orders_of(&self, tenant: TenantRef) -> Vec<(Name, Name)> {
-        let queues = self.tenants[tenant].queues.values().map(|queue| &self.queues[*queue]);
-        let held = queues.flat_map(|queue| {
-            queue
-                .held_orders
-                .iter()
-                .map(move |key| (queue.name.clone(), key.clone()))
-        });
-        held.collect()
+        let events = u64::from(self.waits.forget_of(owner.row.id, CHUNK_MAX));
+        let left = owner.live.total() + owner.overhead.held_orders + events;
+        Ok(Reply::Left { count: left })
     }
 
     fn remove_tenant(&mut self, name: Name, ended_jobs: u64) -> Result<Reply, Refusal> {
         let tenant = self.tenant_to_purge(&name)?;
-        let left = self.tenants[tenant].live.total() as usize + self.held_orders_of(tenant).len();
+        let left = self.tenants[tenant].live.total() + self.tenants[tenant].overhead.held_orders;
         if left > 0 {
-            return Ok(Reply::Left { count: left as u64 });
+            return Ok(Reply::Left { count: left });
         }
         let row = &self.tenants[tenant].row;
         let mut receipt = PurgeReceipt {
@@ -276,7 +263,9 @@ impl Core {
                     || tenant.kinds.cost_rows(row.id).next().is_some()
                     || self.workflows(row.id, None).next().is_some()
                     || self.cancel_graces(row.id).next().is_some()
-                    || self.memory_of(row.id) > 0
+                    // Earlier releases left the state of limit keys until it expired.
+||
+self.memory_by_cause(row.id).iter().any(|(cause, _)| *cause != MemoryCause::Routing)
                     || !self.calendars(row.id).is_empty()
                     || self
                         .keys()

@@ -50,6 +50,8 @@ pub(crate) enum Export {
 #[derive(Debug)]
 pub(crate) struct RowKind {
     #[cfg(test)]
+    pub(crate) charge: crate::memory::Charge,
+    #[cfg(test)]
     pub(crate) name: &'static str,
     /// How an export of a tenant's data treats rows of this kind; `None` if they belong to the cluster.
     pub(crate) export: Option<Export>,

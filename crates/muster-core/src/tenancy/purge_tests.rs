@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use crate::memory::Charge;
 use crate::storage::row::ROW_KINDS;
 use crate::testing::*;
 use crate::*;
@@ -399,4 +400,22 @@ fn a_purge_leaves_only_the_tombstone_and_the_usage_counts() {
 #[test]
 fn a_purge_logged_by_release_0_3_also_leaves_limiter_state() {
     assert_eq!(kinds_left_by_purge(THIRD_RELEASE), ["Gate", "Stats", "Tenant"]);
+}
+
+#[test]
+fn every_kind_of_row_is_charged_as_declared() {
+    let bed = populated(LEVEL_MAX);
+    let causes = bed.core.memory_by_cause(bed.core.tenant_id(SHOP).unwrap());
+    for row in bed.core.rows() {
+        let kind = &ROW_KINDS[usize::from(row.key().encode()[0]) - 1];
+        let belongs_to_job = matches!(row, Row::Job(_)) || matches!(row.owner(), Owner::Job(_));
+        assert_eq!(kind.charge == Charge::WithJob, belongs_to_job, "{}", kind.name);
+        if let Charge::To(cause) = kind.charge {
+            assert!(
+                causes.iter().any(|(own, _)| *own == cause),
+                "{} is not counted",
+                kind.name
+            );
+        }
+    }
 }

@@ -10,6 +10,7 @@ use crate::collections::small_map::SmallMap;
 use crate::dispatch::{ReadyKey, Turn};
 use crate::jobs::job::JobState;
 use crate::memory::BacklogUse;
+use crate::memory::Overhead;
 use crate::protocol::command::TenantSettings;
 use crate::protocol::ids::{Millis, Name, TenantId, Timestamp};
 use crate::protocol::query::{Acceptance, LiveCounts};
@@ -37,6 +38,7 @@ pub(crate) struct Tenant {
     /// The total size of the live jobs, as measured by `JobSpec::bytes`.
     pub(crate) bytes: u64,
     pub(crate) backlog: BacklogUse,
+    pub(crate) overhead: Overhead,
     /// The table positions of the tenant's queues that have jobs or settings, by name.
     pub(crate) queues: SmallMap<Name, QueueRef>,
 
@@ -143,6 +145,7 @@ impl Tenant {
             live: LiveCounts::default(),
             bytes: 0,
             backlog: BacklogUse::default(),
+            overhead: Overhead::default(),
             queues: SmallMap::default(),
 
             jobs: SmallMap::default(),
@@ -206,14 +209,22 @@ pub(crate) struct Queue {
     pub(crate) lanes: SmallVec<[LaneRef; 4]>,
     /// The queue's limiter, which also enforces a pause, if it has one.
     pub(crate) gate: Option<GateRef>,
-    /// The ordering keys that are blocked by a dead job.
+    /// The ordering keys in memory that are blocked by a dead job.
     pub(crate) held_orders: BTreeSet<Name>,
+    /// The number of such keys that are cold.
+    pub(crate) cold_orders: u64,
+    /// A key up to which a purge has released the cold keys, so that its next scan skips their deleted entries.
+    pub(crate) released_until: Option<Name>,
 }
 
 impl Queue {
     /// Returns whether the queue must be retained even if it has no jobs.
     pub(crate) fn kept(&self) -> bool {
-        self.has_row() || !self.held_orders.is_empty()
+        self.has_row() || self.has_held_orders()
+    }
+
+    pub(crate) fn has_held_orders(&self) -> bool {
+        !self.held_orders.is_empty() || self.cold_orders > 0
     }
 
     /// Returns whether the queue has settings that must be stored in a row.

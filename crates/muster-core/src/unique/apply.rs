@@ -196,6 +196,7 @@ impl Core {
         let (id, lane, waited) = (job.spec.id, job.lane, previous == JobState::Available);
         // The checkpoint and steps of earlier attempts belong to the old payload.
         if job.rare.is_some() {
+            self.load_steps(number);
             self.notes.forget_checkpoint(id);
             self.change_rare_fields(number, |rare| rare.steps = Vec::new());
             self.keep_only_signals(number);

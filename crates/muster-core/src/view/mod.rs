@@ -66,6 +66,7 @@ impl Core {
                 .gate
                 .map_or(0, |gate| self.dispatch.gates()[gate].limit.concurrency),
             running_slots: tenant.running_slots,
+            held_orders: tenant.overhead.held_orders,
             backlog_bytes: tenant.backlog.size.total(),
             suspended: self.suspension(TenantRef::of(tenant.row.id)).cloned(),
         }

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{EndCounts, Need, Parent, ParentEnd, ParentRow, WorkflowCommand, WorkflowJob, WorkflowRow};
-use super::{
-    Graph, MemberEnd, NO_JOB, SMALL_RESULT_BYTES, STORED_RESULTS_MAX, UNKNOWN, capacity, memory, parent_memory,
-};
+use super::{Graph, MemberEnd, NO_JOB, STORED_RESULTS_MAX, UNKNOWN, capacity, memory, parent_memory};
 use crate::apply::out_of_range;
 use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
@@ -346,12 +344,8 @@ impl Core {
     pub(super) fn store_parent_outcome(&mut self, mut row: ParentRow) {
         let bytes = row.end.bytes();
         let tenant = self.workflows.graphs.get(&row.workflow).map(|graph| graph.tenant);
-        let needs_reserve = |tenant| bytes > SMALL_RESULT_BYTES && self.needs_reserve(tenant, bytes as u64);
-        let kept_max = if self.is_memory_exhausted() || tenant.is_some_and(needs_reserve) {
-            0
-        } else {
-            STORED_RESULTS_MAX
-        };
+        let fits = tenant.is_some_and(|tenant| self.has_room_for_workflow_result(tenant, bytes as u64));
+        let kept_max = if fits { STORED_RESULTS_MAX } else { 0 };
         let Some(graph) = self.workflows.graphs.get_mut(&row.workflow) else {
             return;
         };

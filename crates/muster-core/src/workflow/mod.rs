@@ -39,8 +39,7 @@ use crate::storage::rows::{Rows, Stored};
 pub const PARENT_RESULTS_MAX: usize = 1 << 20;
 /// The maximum total size of the results that one workflow stores for jobs that depend on them.
 const STORED_RESULTS_MAX: usize = 64 << 20;
-/// The size up to which a result is stored until the memory is completely full.
-const SMALL_RESULT_BYTES: usize = 256;
+
 /// The maximum number of finished workflows that are retained per tenant.
 const ENDED_MAX: usize = 1_000;
 /// The maximum number of retryable finished workflows that are retained per tenant. They are counted separately, so

@@ -12,7 +12,7 @@ use crate::core::Core;
 use crate::event::{KeptEventRow, NewEvent, ReceivedEvent};
 use crate::jobs::job::{JobSpec, JobState};
 use crate::level::Feature;
-use crate::memory::Demand;
+use crate::memory::{Claim, Demand};
 use crate::protocol::hash::{Effect, text};
 use crate::protocol::ids::{JobId, Millis, TenantId};
 use crate::protocol::reply::{Refusal, Reply};
@@ -55,6 +55,9 @@ impl Core {
             return Err(Refusal::WorkflowConflict(id));
         }
         self.insert_staged_events(of, &mut retry)?;
+        for spec in &retry.jobs {
+            self.load_key_holders(tenant, spec);
+        }
         // The steps are accepted together, so the exemption of one step applies to all of them.
         let is_exempt =
             (retry.jobs.iter().zip(&retry.revives)).any(|(spec, from)| self.is_exempt_from_quota(tenant, spec, *from));
@@ -65,7 +68,8 @@ impl Core {
                     Refusal::QuotaExceeded { .. } | Refusal::BacklogFull(_) | Refusal::OtherItemRefused { .. }
                 )
         };
-        if let Some(refusals) = self.refuse_all(&retry.jobs)
+        let claim = if is_exempt { Claim::Progress } else { Claim::New };
+        if let Some(refusals) = self.with_claim(claim, |core| core.refuse_all(&retry.jobs))
             && !refusals.iter().all(is_waived)
         {
             return Ok(Reply::EnqueuedMany(refusals.into_iter().map(Err).collect()));

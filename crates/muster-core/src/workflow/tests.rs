@@ -421,7 +421,7 @@ fn results_leave_memory_for_other_tenants_and_for_their_dependants() {
         bed.end(at(position), AttemptOutcome::Succeeded { result });
     }
     let memory = bed.core.memory();
-    assert!((LIMIT * 80 / 100..LIMIT * 91 / 100).contains(&memory), "{memory}");
+    assert!((LIMIT * 76 / 100..LIMIT * 85 / 100).contains(&memory), "{memory}");
     let is_omitted = |position| bed.core.parent_end(TenantId(1), FLOW, position).unwrap().left_out;
     assert_eq!([0, 14, 15].map(is_omitted), [false, true, false]);
     assert_eq!(

@@ -34,7 +34,7 @@ impl CapacityCheck {
     fn new(capacity: &Capacity) -> Self {
         Self {
             capacity: capacity.clone(),
-            free: capacity.memory.now().free(),
+            free: capacity.memory.room_for_proposals(),
         }
     }
 
@@ -74,7 +74,7 @@ impl Proposer {
     /// On the leader, rejects the waiting calls for which there is not enough disk space or memory.
     pub(super) fn reject_new_jobs(&mut self) {
         let enough = self.options.waiting_bytes_max as u64;
-        if self.capacity.room.is_open() && self.capacity.memory.now().free() > enough {
+        if self.capacity.room.is_open() && self.capacity.memory.room_for_proposals() > enough {
             return;
         }
         let mut check = CapacityCheck::new(&self.capacity);

@@ -1,7 +1,7 @@
 //! The cluster's memory limit for live jobs.
 //!
-//! Every node holds all live jobs, so the smallest limit among the members applies. Above it, the leader rejects new
-//! jobs, and the API rejects the largest tenants earlier. Accepted jobs are never dropped. See
+//! Every node holds all live jobs, so the smallest limit among the members applies. The state machine divides it
+//! between the tenants. See
 //! `docs/internals/adr/027-overload.md`.
 
 use std::sync::Arc;
@@ -36,6 +36,8 @@ struct Inner {
     /// The bytes that live jobs use on this node.
     used: AtomicU64,
     backlog_limit: AtomicU64,
+    /// Whether [`Feature::Pacing`] is active.
+    is_paced: AtomicBool,
 }
 
 /// The current memory usage and limit of live jobs.
@@ -67,12 +69,29 @@ impl Memory {
             limit: AtomicU64::new(own),
             used: AtomicU64::new(0),
             backlog_limit: AtomicU64::new(0),
+            is_paced: AtomicBool::new(false),
         }))
     }
 
     /// Returns this node's configured memory limit for live jobs in bytes, or 0 if it has none.
     pub(crate) fn own(&self) -> u64 {
         self.0.own
+    }
+
+    /// Records the memory of the current state.
+    pub(crate) fn observe(&self, core: &Core) {
+        self.set_used(core.memory());
+        self.0.is_paced.store(core.has(Feature::Pacing), Ordering::Relaxed);
+    }
+
+    /// Returns the bytes of jobs that may be proposed. With pacing, only `apply` can tell which of them continue accepted
+    /// work, so there is no limit.
+    pub(crate) fn room_for_proposals(&self) -> u64 {
+        if self.0.is_paced.load(Ordering::Relaxed) {
+            u64::MAX
+        } else {
+            self.now().free()
+        }
     }
 
     /// Records the bytes that live jobs use.

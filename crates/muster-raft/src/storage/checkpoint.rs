@@ -152,7 +152,7 @@ impl CheckpointWriter {
             since = Instant::now();
         }
         state.check_intact()?;
-        self.memory.set_used(state.core.memory());
+        self.memory.observe(&state.core);
         state.checkpoint_above =
             eviction::checkpoint_threshold(state.core.evictable_memory(), resident_max, self.memory.now());
         Ok(())
@@ -198,7 +198,7 @@ impl CheckpointWriter {
                 state.core.page(spec, moved);
             }
             // Otherwise a node whose memory was full would reject every new job, and so never measure it again.
-            self.memory.set_used(state.core.memory());
+            self.memory.observe(&state.core);
             MutexGuard::unlock_fair(state);
             self.held_for_paging.record(since.elapsed());
         }

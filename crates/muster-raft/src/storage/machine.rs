@@ -98,7 +98,7 @@ impl Machine {
     fn publish(&self) {
         let (last, now, offset) = {
             let state = self.parts.state.lock();
-            self.parts.memory.set_used(state.core.memory());
+            self.parts.memory.observe(&state.core);
             self.parts.watches.changed.send_replace(removed_nodes(&state.core));
             (state.last, state.core.meta().now, state.core.clock_offset())
         };
@@ -190,7 +190,7 @@ impl Machine {
             }
         }
         self.parts.state_hashes.applied(id.index, comparable(&state.core));
-        self.parts.memory.set_used(state.core.memory());
+        self.parts.memory.observe(&state.core);
         let applied = AppliedEntry {
             index: id.index,
             now: state.core.meta().now,
@@ -226,7 +226,7 @@ impl Machine {
     /// Returns whether an entry can be applied on the Raft thread, because it will not wait for the disk.
     async fn may_apply_inline(&self) -> bool {
         let state = super::lock_yielding(&self.parts.state).await;
-        state.core.cold_stats().jobs == 0 && !self.parts.checkpointer.is_overdue(&state)
+        !state.core.has_cold_state() && !self.parts.checkpointer.is_overdue(&state)
     }
 
     /// Makes room in memory for an entry, and reads the cold jobs that it names into the cache.

@@ -24,8 +24,16 @@ impl Api {
         self.check_budget(owner, jobs, self.raft().memory().backlog_limit)
     }
 
-    /// Like [`Api::check_memory_budget`], with the given backlog limit; 0 leaves that check to `apply`.
-    pub(crate) fn check_budget(&self, owner: &TenantView, jobs: &[JobSpec], backlog_limit: u64) -> Result<(), Error> {
+    /// Checks jobs that may continue accepted work. Only `apply` knows by how much they may exceed their tenant's share.
+    pub(crate) fn check_continuation(&self, owner: &TenantView, jobs: &[JobSpec]) -> Result<(), Error> {
+        if self.has(Feature::Pacing) {
+            Ok(())
+        } else {
+            self.check_budget(owner, jobs, 0)
+        }
+    }
+
+    fn check_budget(&self, owner: &TenantView, jobs: &[JobSpec], backlog_limit: u64) -> Result<(), Error> {
         let limit = self.raft().memory().limit;
         let admitted = self.raft().read(|core| {
             let wanted = jobs.iter().map(|spec| core.memory_needed(owner.id, spec)).sum();
@@ -43,14 +51,14 @@ impl Api {
         jobs: &mut [JobSpec],
         deadline: Instant,
     ) -> Result<(), Error> {
-        self.prepare_within(self.raft().memory().backlog_limit, owner, jobs, deadline)
+        self.prepare_with(Self::check_memory_budget, owner, jobs, deadline)
             .await
     }
 
-    /// Like [`Api::prepare`], with the given backlog limit; 0 leaves that check to `apply`.
-    pub(crate) async fn prepare_within(
+    /// Like [`Api::prepare`], with another check of the memory budget.
+    pub(crate) async fn prepare_with(
         &self,
-        backlog_limit: u64,
+        check: fn(&Self, &TenantView, &[JobSpec]) -> Result<(), Error>,
         owner: &TenantView,
         jobs: &mut [JobSpec],
         deadline: Instant,
@@ -58,7 +66,7 @@ impl Api {
         self.check_level(jobs.iter().find_map(JobSpec::required_level), deadline)
             .await?;
         self.plan_uploads(owner, jobs);
-        self.check_budget(owner, jobs, backlog_limit)?;
+        check(self, owner, jobs)?;
         self.store_all(jobs, deadline).await
     }
 

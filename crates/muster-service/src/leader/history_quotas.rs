@@ -200,7 +200,9 @@ impl Api {
         let (mut size, mut excess, mut cursor) = (0, Excess::default(), None);
         let (mut full_at, mut deletes_by_id, mut size_for_retries) = (None, false, 0);
         // Dead jobs that hold an ordering key cannot be deleted.
-        let holders = self.raft().read(|core| core.order_holders(quota.tenant));
+        let holders = self
+            .look_up(Instant::now() + TIMEOUT, |core| core.order_holders(quota.tenant, None))
+            .await?;
         let holders: BTreeSet<JobId> = holders.into_iter().collect();
         loop {
             let read = move |store: &muster_store::StateStore| {

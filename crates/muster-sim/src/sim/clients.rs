@@ -207,7 +207,7 @@ impl World<'_> {
             let Some(id) = core.tenant_id(tenant) else { continue };
             for queue in QUEUES {
                 let held = core.held_orders(id, queue, "", PROFILE.ordering_keys.len());
-                releases.extend(held.into_iter().map(|order| Action::ReleaseOrder {
+                releases.extend(held.resolve().into_iter().flatten().map(|order| Action::ReleaseOrder {
                     tenant: tenant.into(),
                     queue: queue.into(),
                     key: order.key,

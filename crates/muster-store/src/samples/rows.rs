@@ -204,6 +204,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
             silence: 30_000,
             until: 1_700_000_030_000,
             overdue: true,
+            starved: false,
         }),
     ));
     rows.push(("row-chart", Row::Chart(chart())));

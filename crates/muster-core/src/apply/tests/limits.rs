@@ -579,9 +579,9 @@ fn opening_throttled_key_without_jobs_removes_its_gate() {
 /// One `Tick` command fires a limited number of timers. A rate limiter's timer fires in time order with the others,
 /// after job timers with the same due time.
 #[test]
-fn limiter_timer_fires_in_order_with_job_timers() {
+fn limiter_timer_fires_in_order_with_job_timers_in_release_0_4() {
     for (after, next) in [(1_000, 100), (1_001, 2)] {
-        let mut bed = Harness::new();
+        let mut bed = Harness::at_level(FOURTH_RELEASE);
         bed.limit(Queue, "q", Some((1, 1_000, 1)), 0);
         bed.open(1, 2);
         bed.all(vec![enqueue(job(1)), enqueue(job(2))]);

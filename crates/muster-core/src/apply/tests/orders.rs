@@ -152,7 +152,7 @@ fn dead_job_unblocks_key_unless_policy_is_strict() {
         key: "k".into(),
         job: JobId(3)
     }));
-    let held = bed.core.held_orders(TenantId(1), "q", "", 10);
+    let held = bed.core.held_orders(TenantId(1), "q", "", 10).resolve().unwrap();
     assert_eq!(
         (held.len(), held[0].held_by, held[0].first, held[0].jobs),
         (1, Some(JobId(3)), Some(JobId(4)), 2)

@@ -426,7 +426,7 @@ fn memory_accounting_matches_estimates() {
     bed.enqueue(described);
     // The jobs share a lane and a queue.
     let shared = [320 + 256, 320];
-    let counted = |bed: &Harness| [bed.core.memory(), bed.core.memory_of(TENANT)];
+    let counted = |bed: &Harness| [bed.core.memory(), bed.core.legacy_memory_of(TENANT, 0)];
     // A tenant's share does not include the overhead of metadata pairs.
     let shared = [shared[0], shared[1] - 80];
     assert_eq!(counted(&bed), shared.map(|shared| estimated + shared));
@@ -464,7 +464,7 @@ fn memory_of_keys_is_counted() {
     let mut bed = Harness::new();
     bed.enqueue(ordered(1));
     bed.enqueue(ordered(2));
-    assert_eq!(bed.core.memory(), 2 * ordered(1).memory() + 320 + 256);
+    assert_eq!(bed.core.memory(), 2 * ordered(1).memory() + 320 + 448 + 256);
     bed.open(1, 2);
     for id in [1, 2] {
         bed.end(id, failed(false, 0));
@@ -490,7 +490,7 @@ fn memory_of_limit_keys_is_counted_while_in_use() {
     for id in 1..=100 {
         bed.end(id, succeeded());
     }
-    assert_eq!([bed.core.memory(), bed.core.memory_of(TENANT)], [0, 0]);
+    assert_eq!([bed.core.memory(), bed.core.legacy_memory_of(TENANT, 0)], [0, 0]);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use crate::collections::refs::{GateRef, LaneRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::JobState;
 use crate::protocol::hash::Effect;
-use crate::protocol::ids::{JobId, Name, TenantId, Timestamp};
+use crate::protocol::ids::{JobId, Millis, Name, TenantId, Timestamp};
 use crate::protocol::reply::Event;
 use crate::tenants::gcra;
 use crate::tenants::limit::LimitLevel;
@@ -55,18 +55,35 @@ impl Core {
     /// Returns whether a rate limiter is shut to save tokens for an available job that would start if there were enough
     /// tokens and free slots.
     pub(super) fn is_shut_for_startable_job(&self, gate: GateRef) -> bool {
-        let job = self.dispatch.gates[gate]
-            .shut_for
-            .and_then(|id| self.resident_number(id));
-        job.is_some_and(|job| {
-            let lane = &self.dispatch.lanes[self.jobs[job].lane];
-            self.jobs[job].state == JobState::Available
-                && !lane.classes.is_empty()
+        let gate = &self.dispatch.gates[gate];
+        let lane = match gate.shut_for.and_then(|id| self.resident_number(id)) {
+            Some(job) => (self.jobs[job].state == JobState::Available).then_some(self.jobs[job].lane),
+            None => gate.shut_lane,
+        };
+        lane.is_some_and(|lane| {
+            let lane = &self.dispatch.lanes[lane];
+            !lane.classes.is_empty()
                 && !self.gates_of(lane).any(|(gate, cost)| {
                     let gate = &self.dispatch.gates[gate];
                     self.is_paused(gate) || gate.exceeds_burst(cost)
                 })
         })
+    }
+
+    /// Records the lane of a cold job in the limiters that are shut for it.
+    pub(crate) fn set_shut_lane(&mut self, job: JobId, lane: LaneRef) {
+        let mut at = 0;
+        while let Some((gate, _)) = self.next_gate(&self.dispatch.lanes[lane], &mut at) {
+            if self.dispatch.gates[gate].shut_for == Some(job) {
+                self.dispatch.gates[gate].shut_lane = Some(lane);
+            }
+        }
+    }
+
+    /// Returns the jobs for which rate limiters are saving tokens.
+    pub(crate) fn jobs_of_shut_gates(&self) -> Vec<JobId> {
+        let gates = &self.dispatch.gates;
+        gates.shut.iter().filter_map(|gate| gates[*gate].shut_for).collect()
     }
 
     /// Stops the jobs that a limiter covers from starting until `at`, because a worker reported that it was throttled.
@@ -76,6 +93,30 @@ impl Core {
         let until = self.dispatch.gates[number].throttled_until.max(at);
         self.change_gate(number, |gate| gate.throttled_until = until);
         self.emit_limit_closed(number, until, true);
+    }
+
+    /// Stops a tenant's jobs from starting for a while, or until one of its attempts ends. Workers can throttle only limit
+    /// keys, so this is the only reason why a tenant's limiter is throttled.
+    pub(crate) fn pause_starts(&mut self, tenant: TenantRef, duration: Millis) {
+        let (gate, until) = (
+            self.gate_number(LimitLevel::Tenant, tenant, &"".into()),
+            self.meta.now.saturating_add(duration),
+        );
+        self.effects
+            .note(Effect::Throttled, self.dispatch.gates[gate].digest, until);
+        self.change_gate(gate, |gate| gate.throttled_until = until);
+    }
+
+    pub(crate) fn are_starts_paused(&self, tenant: TenantRef) -> bool {
+        self.tenants[tenant]
+            .gate
+            .is_some_and(|gate| self.dispatch.gates[gate].throttled_until != 0)
+    }
+
+    pub(crate) fn resume_starts(&mut self, tenant: TenantRef) {
+        if let Some(gate) = self.tenants[tenant].gate.filter(|_| self.are_starts_paused(tenant)) {
+            self.change_gate(gate, |gate| gate.throttled_until = 0);
+        }
     }
 
     fn emit_limit_closed(&mut self, number: GateRef, until: Timestamp, throttled: bool) {

@@ -68,6 +68,8 @@ pub(crate) struct Gate {
     pub(crate) shut_until: Timestamp,
     /// The job that the rate limit rejected. The limiter blocks all jobs until it has enough tokens for this one.
     pub(crate) shut_for: Option<JobId>,
+    /// The lane of the job `shut_for` while that job is cold.
+    pub(crate) shut_lane: Option<LaneRef>,
     /// The time until which the limiter blocks all jobs because a worker reported that it was throttled, or 0.
     pub(crate) throttled_until: Timestamp,
     /// The reason why an operator paused the kind or suspended the tenant. A queue stores its own pause state instead.
@@ -105,6 +107,7 @@ impl Gate {
             arrival: 0,
             shut_until: 0,
             shut_for: None,
+            shut_lane: None,
             throttled_until: 0,
             paused: None,
             running: 0,
@@ -121,6 +124,7 @@ impl Gate {
     pub(super) fn clear_shut(&mut self) {
         self.shut_until = 0;
         self.shut_for = None;
+        self.shut_lane = None;
     }
 
     /// Returns whether this limiter has a limit, throttle or pause that could block a job, and so needs to be checked.

@@ -37,6 +37,9 @@ impl Core {
         gate.written = has_row;
         self.dispatch.gates.limited += u32::from(gate.may_refuse());
         let number = self.dispatch.gates.slab.insert(gate);
+        if key.level == LimitLevel::Key {
+            self.change_overhead(key.tenant, |overhead| overhead.limit_keys += 1);
+        }
         self.dispatch.gates.by_key.insert(key, number);
         self.link_gate_to_owner(number);
         self.dispatch.gates.note(number);
@@ -195,6 +198,9 @@ impl Core {
             gates.marked_count -= usize::from(gate.dirty);
             if gate.written {
                 gates.deleted.insert(row);
+            }
+            if gate.key.level == LimitLevel::Key {
+                self.change_overhead(gate.key.tenant, |overhead| overhead.limit_keys -= 1);
             }
         }
     }

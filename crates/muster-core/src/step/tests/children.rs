@@ -217,8 +217,8 @@ fn enqueue_with_the_unique_key_of_a_child_neither_changes_it_nor_is_cancelled_wi
 }
 
 #[test]
-fn large_result_is_not_stored_while_memory_is_exhausted() {
-    let mut bed = running(job(1));
+fn large_result_is_not_stored_while_memory_is_exhausted_in_release_0_4() {
+    let mut bed = running_at(FOURTH_RELEASE, job(1));
     bed.start(1, "large", job(2), false);
     bed.start(1, "small", job(3), false);
     bed.memory_limit = 1;
@@ -230,9 +230,9 @@ fn large_result_is_not_stored_while_memory_is_exhausted() {
 }
 
 #[test]
-fn large_result_is_not_stored_in_the_last_tenth_of_the_memory() {
+fn large_result_is_not_stored_in_the_last_tenth_of_the_memory_in_release_0_4() {
     for (limit, state) in [(225_000, StepState::Failed), (250_000, StepState::Succeeded)] {
-        let mut bed = running(job(1));
+        let mut bed = running_at(FOURTH_RELEASE, job(1));
         bed.start(1, "large", job(2), false);
         bed.keep(1, "earlier", &"x".repeat(10_000));
         bed.memory_limit = limit;
@@ -254,8 +254,8 @@ fn steps_are_stored_until_the_backlog_reaches_twice_its_limit() {
 }
 
 #[test]
-fn job_with_large_steps_can_wait_beyond_the_memory_share() {
-    let mut bed = running(job(1));
+fn job_with_large_steps_can_wait_beyond_the_memory_share_in_release_0_4() {
+    let mut bed = running_at(FOURTH_RELEASE, job(1));
     bed.keep(1, "large", &"x".repeat(200_000));
     bed.memory_limit = 230_000;
     assert!(error_of(bed.send(1, "more", "id", &"x".repeat(1_000))).contains("memory_limit"));
@@ -264,8 +264,8 @@ fn job_with_large_steps_can_wait_beyond_the_memory_share() {
 }
 
 #[test]
-fn full_memory_share_rejects_waits_for_events_but_not_awaited_events() {
-    let mut bed = running(job(1));
+fn full_memory_share_rejects_waits_for_events_but_not_awaited_events_in_release_0_4() {
+    let mut bed = running_at(FOURTH_RELEASE, job(1));
     bed.keep(1, "large", &"x".repeat(200_000));
     bed.wait(1, "first", event(0));
     bed.memory_limit = 230_000;

@@ -152,8 +152,8 @@ fn steps_from_before_the_upgrade_are_kept_in_order() {
 }
 
 #[test]
-fn job_with_the_largest_steps_can_finish_beyond_its_tenants_share() {
-    let mut bed = running(job(1));
+fn job_with_the_largest_steps_can_finish_beyond_its_tenants_share_in_release_0_4() {
+    let mut bed = running_at(FOURTH_RELEASE, job(1));
     bed.enqueue(job(2));
     let result = "x".repeat(100_000);
     for (job, name) in [(1, "a"), (1, "b"), (1, "c"), (1, "d"), (2, "a"), (2, "b"), (2, "c")] {
@@ -170,8 +170,8 @@ fn job_with_the_largest_steps_can_finish_beyond_its_tenants_share() {
 }
 
 #[test]
-fn child_can_exceed_the_share_that_its_suspended_parent_fills() {
-    let mut bed = running(job(1));
+fn child_can_exceed_the_share_that_its_suspended_parent_fills_in_release_0_4() {
+    let mut bed = running_at(FOURTH_RELEASE, job(1));
     for name in ["a", "b", "c", "d"] {
         bed.keep(1, name, &"x".repeat(200_000));
     }

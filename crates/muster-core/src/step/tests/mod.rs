@@ -2,6 +2,7 @@
 
 mod children;
 mod function;
+mod pacing;
 mod redrive;
 mod signals;
 mod suspension;
@@ -13,7 +14,11 @@ use crate::*;
 
 /// Returns a harness in which `spec`, job 1, runs on a worker with plenty of slots.
 fn running(spec: JobSpec) -> Harness {
-    let mut bed = Harness::new();
+    running_at(LEVEL_MAX, spec)
+}
+
+fn running_at(level: u32, spec: JobSpec) -> Harness {
+    let mut bed = Harness::at_level(level);
     bed.open(1, 9_999);
     bed.enqueue(spec);
     bed

@@ -11,6 +11,7 @@ use crate::dispatch::{Gate, LaneState};
 use crate::jobs::job::JobState;
 use crate::jobs::live::Job;
 use crate::jobs::order::{NO_ORDER, place};
+use crate::memory::Shortage;
 use crate::protocol::explain::{Explanation, Holder, LimitCause, LimitWait, OrderWait, WaitReason, WorkerMatch};
 use crate::protocol::ids::{JobId, SessionId, TenantId};
 use crate::tenants::gcra;
@@ -112,6 +113,9 @@ impl Core {
             reasons.push(WaitReason::NoWorker);
         }
         let may_start = job.state == JobState::Available;
+        let is_paused = self.are_starts_paused(self.tenant_of_job(number));
+        let shortage = job.shortage().or(is_paused.then_some(Shortage::Memory));
+        reasons.extend(shortage.filter(|_| may_start).map(WaitReason::Shortage));
         let mut refusing = self.refusing_gates(job);
         refusing.retain(|reason| may_start || needs_operator(reason));
         reasons.extend(refusing);
@@ -177,7 +181,7 @@ impl Core {
         let now = self.meta.now;
         let (cause, opens_at) = if gate.exceeds_burst(cost) {
             (LimitCause::TooCostly, 0)
-        } else if gate.throttled_until > gate.shut_until {
+        } else if gate.throttled_until > gate.shut_until && gate.key.level == LimitLevel::Key {
             (LimitCause::Throttled, gate.throttled_until)
         } else if gate.shut_until > 0 {
             (LimitCause::Rate, gate.shut_until)

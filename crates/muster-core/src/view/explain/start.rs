@@ -32,7 +32,12 @@ impl Core {
     pub(super) fn expected_start(&self, number: JobRef, workers: &WorkerMatch) -> Option<Timestamp> {
         let job = &self.jobs[number];
         let (due, mut at) = match job.state {
-            _ if job.awaits_event() => return None,
+            _ if job.awaits_event()
+                || job.shortage().is_some()
+                || self.are_starts_paused(self.tenant_of_job(number)) =>
+            {
+                return None;
+            }
             JobState::Available => (true, self.meta.now),
             JobState::Scheduled | JobState::Retrying => (false, self.due_at(job).max(self.meta.now)),
             _ => return None,

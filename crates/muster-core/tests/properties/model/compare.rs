@@ -358,7 +358,7 @@ impl Model {
                     .map(|hold| (hold.group.key.clone(), Some(hold.job)))
                     .collect();
                 held.sort();
-                let shown = core.held_orders(tenant.id, &queue.name, "", 100);
+                let shown = core.held_orders(tenant.id, &queue.name, "", 100).resolve().unwrap();
                 let shown: Vec<_> = shown.into_iter().map(|order| (order.key, order.held_by)).collect();
                 if shown != held {
                     return Err(format!("held keys {shown:?}, the model has {held:?}"));

@@ -211,8 +211,8 @@ impl Api {
                     return Err(Error::DeadlinePassed("timed out counting blocked ordering keys"));
                 }
                 let page = self
-                    .raft()
-                    .read(|core| core.held_orders(tenant, &queue, &after, KEYS_PER_LOCK));
+                    .look_up(deadline, |core| core.held_orders(tenant, &queue, &after, KEYS_PER_LOCK))
+                    .await?;
                 position = page.get(KEYS_PER_LOCK - 1).map(|last| last.key.clone());
                 for kind in page.into_iter().filter_map(|order| order.first_kind) {
                     waiting.entry((queue.clone(), kind)).or_default().blocked_keys += 1;

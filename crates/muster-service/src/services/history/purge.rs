@@ -77,12 +77,15 @@ impl Api {
             Err(_) => return Err(Error::DeadlinePassed("timed out reading the history")),
         };
         let next = next.map(|cursor| token::text(query, &PageCursor::Ended(cursor).into()));
-        let holders = request
-            .purgeable
-            .then(|| self.raft().read(|core| core.order_holders(tenant)));
-        let holders: HashSet<JobId> = holders.into_iter().flatten().collect();
+        let ids: Vec<JobId> = jobs.iter().map(|job| job.spec.id).collect();
+        let holders = if request.purgeable {
+            self.look_up(caller.deadline, |core| core.order_holders(tenant, Some(&ids)))
+                .await?
+        } else {
+            Vec::new()
+        };
         Ok(v1::CountHistoryResponse {
-            jobs: jobs.iter().filter(|job| !holders.contains(&job.spec.id)).count() as u64,
+            jobs: (jobs.len() - holders.len()) as u64,
             next_page_token: next.unwrap_or_default(),
             as_of,
         })

@@ -112,7 +112,9 @@ impl Api {
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
         let live = self.live_states(tenant, &jobs, caller.deadline).await?;
-        let holders = self.raft().read(|core| core.order_holders(tenant));
+        let holders = self
+            .look_up(caller.deadline, |core| core.order_holders(tenant, Some(&jobs)))
+            .await?;
         let past = self.history_statuses(tenant, jobs.clone(), caller.deadline).await?;
         let mut response = v1::DeleteJobsResponse::default();
         let mut ended = Vec::new();

@@ -20,8 +20,10 @@ impl Api {
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
         let mut orders = self
-            .raft()
-            .read(|core| core.held_orders(tenant, &queue, &request.after, size + 1));
+            .look_up(caller.deadline, |core| {
+                core.held_orders(tenant, &queue, &request.after, size + 1)
+            })
+            .await?;
         let more = orders.len() > size;
         orders.truncate(size);
         Ok(v1::ListHeldOrdersResponse {
@@ -40,10 +42,10 @@ impl Api {
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
         // A retry finds no held key, but must succeed like the original request.
-        let held = self.raft().read(|core| {
-            let order = core.order(tenant, &queue, &key);
-            order.is_some_and(|order| order.held_by.is_some()) || core.has_applied_request(caller.request)
-        });
+        let held = self
+            .look_up(caller.deadline, |core| core.is_order_held(tenant, &queue, &key))
+            .await?
+            || self.raft().read(|core| core.has_applied_request(caller.request));
         if !held {
             return Err(Error::OrderNotHeld { queue, key });
         }

@@ -76,8 +76,8 @@ impl Api {
                 "this node does not have enough disk space or memory for more jobs".to_owned(),
             ));
         }
-        // Children may exceed the tenant's share of the backlog, by an amount that only `apply` knows.
-        self.prepare_within(0, &owner, &mut children, deadline).await?;
+        self.prepare_with(Self::check_continuation, &owner, &mut children, deadline)
+            .await?;
         report.outcome = AttemptOutcome::SucceededWith {
             result: result.clone(),
             children,

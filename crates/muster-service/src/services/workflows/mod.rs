@@ -156,7 +156,8 @@ impl Api {
             let member = job.as_deref().map_or_else(forgotten, |job| member(job, &members));
             shown.members.push(member);
         }
-        let obstacle = self.plan_retry(&row, &members).err();
+        let is_stalled = self.is_stalled(&row, &members, caller.deadline).await?;
+        let obstacle = self.plan_retry(&row, &members, is_stalled).err();
         Ok(v1::GetWorkflowResponse {
             workflow: Some(shown),
             retry_obstacle: obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),

@@ -75,7 +75,8 @@ impl Api {
         let owner = self.tenant(&caller.tenant, caller.deadline).await?;
         let (row, level) = (self.workflow(owner.id, id)?, self.raft().read(Core::level));
         let members = self.members(&row, caller.deadline).await?;
-        let plan = self.plan_retry(&row, &members);
+        let is_stalled = self.is_stalled(&row, &members, caller.deadline).await?;
+        let plan = self.plan_retry(&row, &members, is_stalled);
         let Plan { members, again } = plan.map_err(|obstacle| obstacle.into_error(id))?;
         let mut retry = WorkflowRetry {
             tenant: caller.tenant.clone(),
@@ -87,7 +88,7 @@ impl Api {
             self.settle_children(owner.id, spec, caller.deadline).await?;
         }
         // A retry that unblocks an ordering key may exceed the backlog limit.
-        self.check_budget(&owner, &retry.jobs, 0)?;
+        self.check_continuation(&owner, &retry.jobs)?;
         for spec in &mut retry.jobs {
             if let Some(before) = spec.blob().map(|blob| blob.job)
                 && !self.copy_payload(spec, caller.deadline).await?

@@ -64,10 +64,15 @@ impl fmt::Display for Obstacle {
 
 impl Api {
     /// Plans the retry of a workflow from the latest run of each of its steps.
-    pub(super) fn plan_retry(&self, row: &WorkflowRow, members: &[Option<Arc<JobRow>>]) -> Result<Plan, Obstacle> {
+    pub(super) fn plan_retry(
+        &self,
+        row: &WorkflowRow,
+        members: &[Option<Arc<JobRow>>],
+        is_stalled: bool,
+    ) -> Result<Plan, Obstacle> {
         let has_failures = row.ended.dead + row.ended.expired + row.ended.cancelled > 0;
         let can_replace_steps = || Feature::WorkflowReruns.is_active_at(self.raft().read(Core::level));
-        if row.ended_at == 0 && !(has_failures && can_replace_steps() && self.is_stalled(row, members)) {
+        if row.ended_at == 0 && !(has_failures && can_replace_steps() && is_stalled) {
             return Err(Obstacle::Running);
         }
         if row.retries >= RETRIES_MAX {
@@ -90,15 +95,24 @@ impl Api {
 
     /// Returns whether a dead step of an unfinished workflow holds a strict ordering key while none of the live steps
     /// has started. Steps behind that key run only after a retry, so the retry cannot wait for the workflow to finish.
-    fn is_stalled(&self, row: &WorkflowRow, members: &[Option<Arc<JobRow>>]) -> bool {
-        let holders: HashSet<JobId> = self
-            .raft()
-            .read(|core| core.order_holders(row.tenant))
-            .into_iter()
-            .collect();
+    pub(super) async fn is_stalled(
+        &self,
+        row: &WorkflowRow,
+        members: &[Option<Arc<JobRow>>],
+        deadline: Instant,
+    ) -> Result<bool, Error> {
         let steps = || members.iter().flatten();
-        steps().any(|job| holders.contains(&job.spec.id))
-            && steps().all(|job| job.state.is_terminal() || job.started_at == 0)
+        let ids: Vec<JobId> = steps()
+            .filter(|job| job.state == JobState::Dead)
+            .map(|job| job.spec.id)
+            .collect();
+        if row.ended_at != 0 || ids.is_empty() {
+            return Ok(false);
+        }
+        let holders = self
+            .look_up(deadline, |core| core.order_holders(row.tenant, Some(&ids)))
+            .await?;
+        Ok(!holders.is_empty() && steps().all(|job| job.state.is_terminal() || job.started_at == 0))
     }
 }
 

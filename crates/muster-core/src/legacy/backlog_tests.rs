@@ -4,7 +4,7 @@ use crate::testing::{Harness, failed, job, strict, succeeded, with_children};
 use crate::*;
 
 fn harness_with(jobs: impl Iterator<Item = JobSpec>) -> Harness {
-    let mut bed = Harness::new();
+    let mut bed = Harness::at_level(FOURTH_RELEASE);
     jobs.for_each(|spec| bed.enqueue(spec));
     bed
 }

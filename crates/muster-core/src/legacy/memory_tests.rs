@@ -187,7 +187,7 @@ fn a_backfill_waits_for_memory() {
 
 #[test]
 fn labels_and_metadata_count() {
-    let mut bed = Harness::new();
+    let mut bed = Harness::at_level(FOURTH_RELEASE);
     let mut spec = job(1);
     spec.options.required_labels = (10..26)
         .map(|key| (key.to_string().into(), "x".repeat(128).into()))
@@ -199,7 +199,7 @@ fn labels_and_metadata_count() {
 
 #[test]
 fn a_timed_unique_key_counts_until_it_is_released() {
-    let mut bed = Harness::new();
+    let mut bed = Harness::at_level(FOURTH_RELEASE);
     bed.enqueue(unique(1, "key", Until::For(5_000), OnConflict::Reject));
     bed.open(1, 1);
     bed.end(1, succeeded());
@@ -211,7 +211,7 @@ fn a_timed_unique_key_counts_until_it_is_released() {
 #[test]
 fn errors_are_truncated_when_memory_is_nearly_full() {
     for percent_used in [95, 200] {
-        let mut bed = Harness::new();
+        let mut bed = Harness::at_level(FOURTH_RELEASE);
         bed.enqueue(large(job(1), 10 * PAYLOAD));
         bed.open(1, 1);
         bed.memory_limit = bed.core.memory() * 100 / percent_used;
@@ -228,7 +228,7 @@ fn errors_are_truncated_when_memory_is_nearly_full() {
 
 #[test]
 fn tenant_at_memory_share_can_add_one_child_only() {
-    let mut bed = limited(LEVEL_MAX);
+    let mut bed = limited(FOURTH_RELEASE);
     let jobs = (1..=200).map(|id| large(job(id), PAYLOAD)).collect();
     bed.one(Command::EnqueueMany {
         jobs,
@@ -246,7 +246,7 @@ fn tenant_at_memory_share_can_add_one_child_only() {
 
 #[test]
 fn steps_and_checkpoints_do_not_grow_once_memory_is_exhausted() {
-    let mut bed = limited(LEVEL_MAX);
+    let mut bed = limited(FOURTH_RELEASE);
     bed.open(1, 1);
     bed.enqueue(large(job(1), PAYLOAD));
     bed.memory_limit = PAYLOAD as u64;

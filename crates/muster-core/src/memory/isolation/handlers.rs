@@ -1,0 +1,90 @@
+//! The handlers of the simulated workers. A job's kind names its handler.
+
+use bytes::Bytes;
+
+use crate::testing::{job, snoozed, with_children, with_keys};
+use crate::*;
+
+/// Each kind other than `plain` and `follow` stores a step, waits as its name says, and stores another step.
+pub(super) const KINDS: [&str; 7] = ["plain", "follow", "sleep", "event", "signal", "child", "grandchild"];
+
+pub(super) enum Action {
+    /// A command after which the attempt continues. Like an SDK, the handler repeats it if it is rejected.
+    Store(Command),
+    /// A command that opens a wait. Like an SDK, the handler snoozes the job if it is rejected.
+    Open(Command),
+    End(AttemptOutcome),
+}
+
+pub(super) fn after_rejected_wait() -> AttemptOutcome {
+    snoozed(1_000)
+}
+
+/// Returns the next action of a running job that has these steps. `id` is unused so far.
+pub(super) fn next_action(run: &Assignment, steps: &[Step], id: JobId) -> Action {
+    let (tenant, own, lease) = (run.spec.tenant.clone(), run.spec.id, run.lease);
+    let child = |id: JobId, kind: &str| JobSpec {
+        kind: kind.into(),
+        ..with_keys(job(id.0), &[&id.to_string()])
+    };
+    let done = Action::End(AttemptOutcome::Succeeded {
+        result: Bytes::from_static(&[0; 300]),
+    });
+    let (wait, children) = match &*run.spec.kind {
+        "follow" => return Action::End(with_children(vec![child(id, "plain"), child(id.redriven(), "plain")])),
+        "sleep" => (NewWait::Sleep(1_000), vec![]),
+        "event" => (
+            NewWait::Event {
+                name: "paid".into(),
+                key: "".into(),
+                timeout: 0,
+                only_new: true,
+                continues: "".into(),
+            },
+            vec![],
+        ),
+        "signal" => (NewWait::Signal { number: 1, timeout: 0 }, vec![]),
+        "child" => (NewWait::Child { detached: false }, vec![child(id, "plain")]),
+        "grandchild" => (NewWait::Child { detached: false }, vec![child(id, "child")]),
+        _ => return done,
+    };
+    match steps {
+        [_, wait] if wait.is_pending() => Action::End(AttemptOutcome::Suspended {
+            steps: vec![wait.id()],
+            count: 1,
+        }),
+        [_, Step { error: Some(error), .. }] => Action::End(AttemptOutcome::Failed {
+            error: JobError::clone(error),
+            retryable: false,
+            retry_after: 0,
+        }),
+        [] | [_, _] => {
+            let step = Step {
+                name: steps.len().to_string().into(),
+                result: Bytes::from_static(&[0; 300]),
+                ..Step::default()
+            };
+            Action::Store(Command::KeepStep(Box::new(StepReport {
+                tenant,
+                job: own,
+                lease,
+                step,
+            })))
+        }
+        [_] => Action::Open(
+            StepCommand::Open(OpenSteps {
+                tenant,
+                job: own,
+                lease,
+                steps: vec![NewStep {
+                    name: "wait".into(),
+                    wait,
+                }],
+                children,
+                after: 0,
+            })
+            .into(),
+        ),
+        _ => done,
+    }
+}
