@@ -5,6 +5,7 @@
 
 mod order;
 mod recent;
+mod sorter;
 mod superseded;
 
 use std::collections::HashMap;
@@ -131,8 +132,9 @@ impl Api {
         // This rule moves jobs to the second pass, where a leader that runs release 0.3 would not look for them.
         let newest_only = what.replay && self.has(Feature::ReplayIsolation);
         let (store, redrive, mut taken) = (self.history().clone(), row.clone(), std::mem::take(sorting));
+        let dir = self.raft().store().path().to_owned();
         let read = blocking(move || {
-            let mut page = taken.page(&store, &redrive, most as usize, newest_only)?;
+            let mut page = taken.page(&store, &dir, &redrive, most as usize, newest_only)?;
             if let Some(page) = &mut page {
                 // Skip jobs whose new job already exists. Replays do not mark their originals, and neither did the
                 // redrives of release 0.1.
@@ -144,7 +146,7 @@ impl Api {
                 }
                 page.jobs = jobs;
             }
-            Ok::<_, muster_store::Error>((taken, page))
+            Ok::<_, Error>((taken, page))
         });
         let (taken, page) = read
             .await

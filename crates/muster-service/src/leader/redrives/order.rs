@@ -2,25 +2,27 @@
 //!
 //! The history lists jobs by the time they finished, newest first. A first pass visits the jobs without an ordering key in that order. A second
 //! pass visits the jobs with an ordering key in the order of their original enqueue, so that a redrive, even a partial one, keeps each key's
-//! order. The leader sorts those jobs in memory; a new leader sorts them again and continues from [`RedriveRow::seen`].
+//! order. The leader sorts those jobs with one scan of the history; a new leader sorts them again and continues from [`RedriveRow::seen`].
 //!
 //! A replay also visits the jobs with a unique key in the second pass, so that it compares a bounded set of keys at a
 //! time.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use muster_core::{JobFilter, JobId, JobRow, RedriveRow, Seen};
 use muster_store::{HistoryCursor, StateStore};
 
 use super::recent::Recent;
-use super::superseded::{Key, Newest, key_of, other_run};
+use super::sorter::Sorter;
+use super::superseded::{Key, Newest, Recency, key_of, other_run, recency_of};
 use crate::errors::Error;
 use crate::services::jobs::list::HISTORY_BUDGET;
 
-/// The maximum number of jobs that a bulk redrive sorts in memory at a time. A larger redrive
-/// scans the history again for the next jobs.
-const SORTED_MAX: usize = 50_000;
+/// The maximum number of sorted jobs that a bulk redrive loads into memory at a time.
+const LOADED_MAX: usize = 50_000;
 /// The minimum number of finished jobs that a bulk redrive reads at once. It makes separate passes for jobs with and
 /// without an ordering key, and each pass must skip the other's jobs quickly.
 const READ_MIN: usize = 100;
@@ -50,70 +52,62 @@ pub(super) struct Candidate {
 /// The leader's progress in sorting the jobs of a bulk redrive's second pass into their original enqueue order.
 #[derive(Default)]
 pub(super) struct Sorting {
-    /// The earliest enqueued jobs found so far, by their original sequence number.
-    jobs: BTreeMap<u64, Runs>,
-    /// Whether jobs that were enqueued later were dropped to stay within [`SORTED_MAX`], so that another scan is
-    /// needed.
-    truncated: bool,
+    /// The scanned jobs that only run if they are the newest of their unique key, grouped by key and newest first:
+    /// `[key, !recency, rank, id]`.
+    by_key: Sorter<4>,
+    /// The last key that was taken from `by_key`, and its newest job.
+    compared: Option<(Key, Recency, JobId)>,
+    /// The jobs that are not loaded yet: `[rank, id, key, recency of the key's newest job, id of that job]`. The last
+    /// three are 0 for a job that did not come from `by_key`.
+    by_rank: Sorter<5>,
+    /// The number of jobs that the scan has added.
+    scanned: u64,
+    /// The ids of the next jobs' runs, latest first, by original sequence number. A job with an ordering key and its
+    /// redrives share that number.
+    jobs: BTreeMap<u64, Vec<JobId>>,
     /// The newest job for each unique key in `jobs`, among the matching jobs and the jobs that `recent` has found.
     newest: Newest,
     recent: Recent,
     cursor: Option<HistoryCursor>,
-    phase: Phase,
-}
-
-/// The runs of one job. A job with an ordering key and its redrives share a sequence number.
-struct Runs {
-    /// The ids of the runs, latest first.
-    ids: Vec<JobId>,
-    /// The job's unique key, if only the newest job with that key may run.
-    key: Option<Key>,
-}
-
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Phase {
-    /// A scan of the history is collecting the jobs.
-    #[default]
-    Collecting,
-    /// A second scan is finding the newest job for each unique key of the collected jobs.
-    Comparing,
-    Ready,
+    is_scanned: bool,
 }
 
 impl Sorting {
     /// Reads up to `most` finished jobs after the bulk redrive's position, and their earlier runs. Returns `None` if it
-    /// only advanced a scan that prepares the second pass. If `newest_only` is true, each unique key's newest job
-    /// supersedes its other jobs. Blocks on the disk.
+    /// only prepared the second pass. If `newest_only` is true, each unique key's newest job
+    /// supersedes its other jobs. Temporary files are created in `dir`. Blocks on the disk.
     pub(super) fn page(
         &mut self,
         store: &StateStore,
+        dir: &Path,
         row: &RedriveRow,
         most: usize,
         newest_only: bool,
-    ) -> muster_store::Result<Option<Page>> {
+    ) -> Result<Option<Page>, Error> {
         if row.seen.ended_index != ORDERED.ended_index {
-            return unordered(store, row, most, newest_only).map(Some);
+            return Ok(Some(unordered(store, row, most, newest_only)?));
         }
         let (after, filter) = (row.seen.sequence, finished_before_start(row));
         while self.jobs.first_key_value().is_some_and(|(first, _)| *first <= after) {
             self.jobs.pop_first();
         }
-        if self.phase == Phase::Ready && self.truncated && self.jobs.is_empty() {
-            *self = Self::default();
-        }
-        if self.phase != Phase::Ready {
+        let failed = |error: io::Error| Error::Internal(format!("sorting the jobs of a bulk redrive: {error}"));
+        if !self.is_scanned {
             let (found, next) = store.history_list(row.tenant, &filter, self.cursor, READ_MIN, HISTORY_BUDGET)?;
-            for job in &found {
-                if self.phase == Phase::Comparing {
-                    self.newest.observe(job);
-                } else if is_sorted(job, newest_only) && job.first_sequence() > after {
-                    self.insert(job.first_sequence(), job.spec.id, key_of(job).filter(|_| newest_only));
-                }
+            for job in found.iter().filter(|job| is_sorted(job, newest_only)) {
+                let unique = key_of(job).filter(|_| newest_only).map(|key| (key, recency_of(job)));
+                self.insert(dir, job.first_sequence(), job.spec.id, unique)
+                    .map_err(failed)?;
             }
-            self.cursor = next;
-            if next.is_none() {
-                self.finish_scan();
-            }
+            (self.cursor, self.is_scanned) = (next, next.is_none());
+            return Ok(None);
+        }
+        if self.by_key.peek().is_some() {
+            self.compare_keys(dir).map_err(failed)?;
+            return Ok(None);
+        }
+        if self.jobs.is_empty() && self.by_rank.peek().is_some() {
+            self.load().map_err(failed)?;
             return Ok(None);
         }
         if !self.newest.is_empty() && !self.recent.scan(store, row, &mut self.newest)? {
@@ -123,7 +117,7 @@ impl Sorting {
         for (sequence, runs) in self.jobs.iter().take(most) {
             position.sequence = *sequence;
             let mut latest: Option<JobId> = None;
-            for id in &runs.ids {
+            for id in runs {
                 // The job may have been deleted or redriven since the scan.
                 let Some(job) = store.history_job(*id)?.filter(|job| filter.fits_ended(job)) else {
                     continue;
@@ -140,28 +134,50 @@ impl Sorting {
                 });
             }
         }
-        let next = (self.truncated || self.jobs.len() > most).then_some(position);
+        let next = (self.by_rank.peek().is_some() || self.jobs.len() > most).then_some(position);
         Ok(Some(Page { jobs, next }))
     }
 
-    fn insert(&mut self, sequence: u64, job: JobId, key: Option<Key>) {
-        let runs = self.jobs.entry(sequence).or_insert(Runs { ids: Vec::new(), key });
-        runs.ids.push(job);
-        if self.jobs.len() > SORTED_MAX {
-            self.jobs.pop_last();
-            self.truncated = true;
+    /// Adds a scanned job. Its rank is its sequence number, followed by its position in the scan, which finds the latest
+    /// run first.
+    fn insert(&mut self, dir: &Path, sequence: u64, job: JobId, unique: Option<(Key, Recency)>) -> io::Result<()> {
+        self.scanned += 1;
+        let rank = u128::from(sequence) << 64 | u128::from(self.scanned);
+        match unique {
+            Some((key, recency)) => self.by_key.push(dir, [key, !recency, rank, job.0]),
+            None => self.by_rank.push(dir, [rank, job.0, 0, 0, 0]),
         }
     }
 
-    fn finish_scan(&mut self) {
-        if self.phase == Phase::Collecting {
-            self.newest = Newest::new(self.jobs.values().filter_map(|runs| runs.key.clone()));
+    /// Moves a limited number of jobs from `by_key` to `by_rank`, each with the newest job of its key.
+    fn compare_keys(&mut self, dir: &Path) -> io::Result<()> {
+        for _ in 0..LOADED_MAX {
+            let Some([key, age, rank, id]) = self.by_key.pop()? else {
+                break;
+            };
+            self.compared.take_if(|(previous, ..)| *previous != key);
+            let (_, recency, newest) = *self.compared.get_or_insert((key, !age, JobId(id)));
+            self.by_rank.push(dir, [rank, id, key, recency, newest.0])?;
         }
-        self.phase = if self.phase == Phase::Collecting && !self.newest.is_empty() {
-            Phase::Comparing
-        } else {
-            Phase::Ready
-        };
+        Ok(())
+    }
+
+    /// Loads the next sorted jobs, each with all of its runs.
+    fn load(&mut self) -> io::Result<()> {
+        self.newest = Newest::default();
+        self.recent.rewind();
+        while let Some([rank, id, key, recency, newest]) = self.by_rank.peek() {
+            let sequence = (rank >> 64) as u64;
+            if self.jobs.len() >= LOADED_MAX && !self.jobs.contains_key(&sequence) {
+                break;
+            }
+            self.by_rank.pop()?;
+            self.jobs.entry(sequence).or_default().push(JobId(id));
+            if key != 0 {
+                self.newest.insert(key, recency, JobId(newest));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -209,4 +225,30 @@ fn finished_before_start(row: &RedriveRow) -> JobFilter {
         filter.ended_before = row.begun_at + 1;
     }
     filter
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_scan_sorts_more_jobs_than_are_loaded_at_a_time() {
+        let (mut sorting, dir, last) = (Sorting::default(), std::env::temp_dir(), LOADED_MAX as u64);
+        let (newest, earlier_run) = (JobId(u128::from(last) + 1), JobId(0));
+        for sequence in (1..=last + 1).rev() {
+            let number = u128::from(sequence);
+            let unique = (sequence % last == 1).then_some((7, number));
+            sorting.insert(&dir, sequence, JobId(number), unique).unwrap();
+        }
+        sorting.insert(&dir, last, earlier_run, None).unwrap();
+        sorting.compare_keys(&dir).unwrap();
+        assert_eq!(sorting.by_rank.peek().unwrap()[1..], [1, 7, newest.0, newest.0]);
+
+        sorting.load().unwrap();
+        assert!(sorting.jobs.keys().copied().eq(1..=last));
+        assert_eq!(sorting.jobs[&last], [JobId(last.into()), earlier_run]);
+        sorting.jobs.clear();
+        sorting.load().unwrap();
+        assert_eq!(sorting.jobs, BTreeMap::from([(last + 1, vec![newest])]));
+    }
 }

@@ -18,11 +18,19 @@ pub(super) struct Recent {
     read_before: LogIndex,
     /// The highest log index at which any job read so far finished.
     highest: LogIndex,
+    /// The lowest log index at which a job finished that can supersede another.
+    first_relevant: Option<LogIndex>,
     /// The position of the scan in progress.
     cursor: Option<HistoryCursor>,
 }
 
 impl Recent {
+    /// Makes the next scan find the relevant jobs again, for another set of unique keys.
+    pub(super) fn rewind(&mut self) {
+        self.read_before = self.read_before.min(self.first_relevant.unwrap_or(LogIndex::MAX));
+        self.cursor = None;
+    }
+
     /// Starts or continues a scan, and records in `newest` the jobs that ran and are not replays. Reads at most
     /// [`HISTORY_BUDGET`] jobs, and returns whether the scan is complete. Jobs that finish during a scan are left to the
     /// next one, so a busy tenant cannot prolong it. Blocks on the disk.
@@ -46,7 +54,8 @@ impl Recent {
                     self.cursor = None;
                     break;
                 }
-                if job.started_at != 0 && !job.spec.is_replay() {
+                if job.started_at != 0 && !job.spec.is_replay() && job.spec.unique().is_some() {
+                    self.first_relevant = Some(job.changed_index.min(self.first_relevant.unwrap_or(LogIndex::MAX)));
                     newest.observe(job);
                 }
             }

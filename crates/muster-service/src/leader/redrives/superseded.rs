@@ -6,28 +6,38 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use muster_core::{JobFilter, JobId, JobRow, JobState, Name};
+use muster_core::{JobFilter, JobId, JobRow, JobState};
 use muster_store::StateStore;
 
 use crate::errors::Error;
 
-/// A unique key with its scope within a tenant: the job kind and the key.
-pub(super) type Key = (Name, Name);
+/// The hash of a unique key and of its scope within a tenant, which is the job kind.
+pub(super) type Key = u128;
 
 /// Orders the jobs of a unique key from oldest to newest. Replays carry old payloads, so they precede all other jobs.
-type Recency = (bool, u64);
+pub(super) type Recency = u128;
 
 pub(super) fn key_of(job: &JobRow) -> Option<Key> {
-    Some((job.spec.kind.clone(), job.spec.unique()?.key.clone()))
+    let (parts, mut hasher) = ([&job.spec.kind, &job.spec.unique()?.key], blake3::Hasher::new());
+    for part in parts {
+        hasher.update(&part.len().to_le_bytes()).update(part.as_bytes());
+    }
+    let mut bytes = [0; 16];
+    hasher.finalize_xof().fill(&mut bytes);
+    Some(Key::from_le_bytes(bytes))
+}
+
+pub(super) fn recency_of(job: &JobRow) -> Recency {
+    u128::from(!job.spec.is_replay()) << 64 | u128::from(job.first_sequence())
 }
 
 /// The newest job found so far for each of a fixed set of unique keys.
 #[derive(Default)]
-pub(super) struct Newest(HashMap<Key, Option<(Recency, JobId)>>);
+pub(super) struct Newest(HashMap<Key, (Recency, JobId)>);
 
 impl Newest {
-    pub(super) fn new(keys: impl Iterator<Item = Key>) -> Self {
-        Self(keys.map(|key| (key, None)).collect())
+    pub(super) fn insert(&mut self, key: Key, recency: Recency, job: JobId) {
+        self.0.insert(key, (recency, job));
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -37,18 +47,18 @@ impl Newest {
     /// Records `job` if it is the newest so far of one of the keys. Of two runs with the same position in an ordering
     /// key, the first that is found is kept, because the history lists the latest run first.
     pub(super) fn observe(&mut self, job: &JobRow) {
-        let recency: Recency = (!job.spec.is_replay(), job.first_sequence());
+        let recency = recency_of(job);
         if let Some(key) = key_of(job)
             && let Some(newest) = self.0.get_mut(&key)
-            && newest.is_none_or(|(other, _)| other < recency)
+            && newest.0 < recency
         {
-            *newest = Some((recency, job.spec.id));
+            *newest = (recency, job.spec.id);
         }
     }
 
     /// Returns the reason to skip `job` if another job is the newest with its unique key.
     pub(super) fn newer_than(&self, job: &JobRow) -> Option<Error> {
-        let (_, by) = (*self.0.get(&key_of(job)?)?)?;
+        let (_, by) = *self.0.get(&key_of(job)?)?;
         (by != job.spec.id).then_some(Error::SupersededByKey { job: job.spec.id, by })
     }
 }
