@@ -36,7 +36,7 @@ pub struct DeadGroup {
     pub first_at: Timestamp,
     /// When the last job died.
     pub last_at: Timestamp,
-    /// The job that died last.
+    /// The job that died last. Of jobs that died at the same time, it is the one with the highest id.
     pub last: JobId,
     /// The kind of the job that died last.
     pub kind: Name,
@@ -68,7 +68,7 @@ impl DeadGroup {
 
     fn add(&mut self, other: Self) {
         let (jobs, first_at) = (self.jobs + other.jobs, self.first_at.min(other.first_at));
-        if other.last_at >= self.last_at {
+        if (other.last_at, other.last) >= (self.last_at, self.last) {
             *self = other;
         }
         (self.jobs, self.first_at) = (jobs, first_at);
@@ -255,11 +255,61 @@ pub(in crate::state) fn all(
     for purge in gone.removals.iter() {
         subtract_purged(state, tenant, purge, gone, &mut groups)?;
     }
+    replace_stale_samples(state, tenant, gone, &mut groups)?;
     let unwritten = unwritten.into_iter().filter_map(|(_, row)| gone.visible(row));
     for row in unwritten.filter(|row| row.group != 0) {
         merge(&mut groups, row.group, DeadGroup::of(&row));
     }
     Ok((groups, complete))
+}
+
+/// Replaces each sample job that has left its group with the remaining job that died last. A counter keeps its sample
+/// when that job is redriven or deleted. After [`LOOKUPS_MAX`] reads, the other groups keep their stored samples.
+fn replace_stale_samples(
+    state: &Generation,
+    tenant: TenantId,
+    gone: &Hidden,
+    groups: &mut BTreeMap<GroupId, DeadGroup>,
+) -> Result<()> {
+    let mut budget = LOOKUPS_MAX;
+    for (id, group) in groups {
+        if budget == 0 {
+            break;
+        }
+        budget -= 1;
+        let member = |row: JobRow| {
+            gone.visible(Arc::new(row))
+                .filter(|row| row.tenant == tenant && row.group == *id)
+        };
+        if super::job(state, group.last, gone.time)?.and_then(member).is_some() {
+            continue;
+        }
+        let mut cursor = TermCursor::open(state, By::Group(*id).term(tenant))?;
+        let (mut latest, mut from) = (None::<DeadGroup>, HistoryPosition::FIRST);
+        while budget > 0
+            && let Some(position) = cursor.seek(from)?
+        {
+            (budget, from) = (budget - 1, position.next());
+            let Some(row) = cursor.row(state, position)? else {
+                continue;
+            };
+            let sample = DeadGroup::of(&row);
+            if latest.as_ref().is_some_and(|latest| sample.last_at < latest.last_at) {
+                break;
+            }
+            if member(row).is_some() && latest.as_ref().is_none_or(|latest| sample.last > latest.last) {
+                latest = Some(sample);
+            }
+        }
+        if let Some(latest) = latest {
+            *group = DeadGroup {
+                jobs: group.jobs,
+                first_at: group.first_at,
+                ..latest
+            };
+        }
+    }
+    Ok(())
 }
 
 /// Subtracts from the groups of dead jobs the jobs that were redriven since the last checkpoint, and the jobs that were

@@ -504,6 +504,34 @@ fn group_counts_match_visible_dead_jobs() {
     assert_eq!(groups(&open(dir.path())), [(2, 3), (3, 2)]);
 }
 
+#[test]
+fn group_sample_does_not_depend_on_checkpoint_timing() {
+    let rows = [1, 2, 3].map(|number| {
+        Arc::new(JobRow {
+            group: 2,
+            ..ended(number, 0)
+        })
+    });
+    let (job, by) = (rows[2].spec.id, JobId(9));
+    let redrive = Arc::new(Removal {
+        index: 4,
+        jobs: Removed::Revived(vec![Revived { job, by }]),
+    });
+    for stored in 1..=3 {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(dir.path());
+        let sample = || store.dead_groups(TENANT).unwrap().0[&2].last;
+        store.write(with_ended(stored as u64, rows[..stored].to_vec())).unwrap();
+        rows[stored..].iter().for_each(|row| store.note_ended(row.clone()));
+        store.note_removal(redrive.clone());
+        assert_eq!(sample(), rows[1].spec.id, "{stored}");
+        let mut rest = with_ended(4, rows[stored..].to_vec());
+        rest.removed.push(redrive.clone());
+        store.write(rest).unwrap();
+        assert_eq!(sample(), rows[1].spec.id, "{stored}");
+    }
+}
+
 /// For any filter and page size, a search returns the same jobs as a full scan.
 #[test]
 fn search_matches_full_scan() {
