@@ -161,7 +161,7 @@ impl Core {
         if let Some(minute) = self.stats.close_unless(current) {
             let series = minute.tenants.iter().flat_map(|row| &row.series);
             let digest = series.fold(0_u64, |sum, series| {
-                sum.wrapping_add(series.counts.activity())
+                sum.wrapping_add(series.counts.events())
                     .wrapping_add(series.counts.slot_ms)
             });
             self.effects.note(Effect::MinuteCounted, minute.from, digest);

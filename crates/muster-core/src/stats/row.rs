@@ -192,9 +192,15 @@ counts! {
 }
 
 impl Counts {
+    /// Returns the number of job and attempt events, and at least 1 if an attempt used run time. An attempt that is
+    /// suspended or handed back has no event in the interval in which it finishes.
+    pub fn activity(&self) -> u64 {
+        self.events().max(u64::from(self.slot_ms > 0))
+    }
+
     /// Returns the total number of job and attempt events in these counts, which determines which queues and kinds keep
     /// separate statistics.
-    pub fn activity(&self) -> u64 {
+    pub(super) fn events(&self) -> u64 {
         self.enqueued + self.started + self.succeeded + self.failed + self.dead + self.cancelled + self.expired
     }
 }
@@ -219,7 +225,7 @@ impl Series {
     /// failures come first, because an operator looks for them, and then the most active.
     fn rank(&self) -> impl Ord + '_ {
         let counts = &self.counts;
-        let importance = (counts.failed + counts.dead + counts.expired > 0, counts.activity());
+        let importance = (counts.failed + counts.dead + counts.expired > 0, counts.events());
         (Reverse(importance), self.tenant, &self.queue, &self.kind)
     }
 }

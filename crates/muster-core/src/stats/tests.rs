@@ -198,3 +198,12 @@ fn nothing_is_counted_before_the_upgrade() {
     });
     assert_eq!(counted, (false, true));
 }
+
+#[test]
+fn run_time_alone_counts_as_activity() {
+    let suspended = Counts {
+        slot_ms: 5,
+        ..Counts::default()
+    };
+    assert_eq!((Counts::default().activity(), suspended.activity()), (0, 1));
+}
