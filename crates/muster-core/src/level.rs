@@ -270,6 +270,8 @@ features! {
         FullEviction,
         /// A limit on memory, the backlog or a quota rejects new work, and only delays accepted work.
         Pacing,
+        /// A restore ends the visibility timeout of each received SQS message, so that the receive counts.
+        RestoreCountsReceives,
     }
 }
 

@@ -13,7 +13,7 @@ impl Core {
     /// Turns this state into that of the new cluster `cluster`, with the given members, as of `index`.
     ///
     /// The old worker sessions no longer exist, so all of them are closed. Their jobs are requeued, and the interrupted
-    /// attempts do not count. Replicated time does not advance.
+    /// attempts do not count, except for SQS receives. Replicated time does not advance.
     ///
     /// This is not a command, because it is not in any log. It runs once on a stopped node, and produces the same state
     /// on every machine that passes the same arguments. `index` must exceed every index that the old cluster may have
@@ -35,7 +35,7 @@ impl Core {
             .note(Effect::Bootstrap, (cluster >> 64) as u64, cluster as u64);
         let open: Vec<SessionId> = self.session_of.keys().copied().collect();
         for session in open {
-            self.end_session(session, End::Closed);
+            self.end_session(session, End::Restored);
         }
         self.set_founding_members(members);
         self.run_freed_schedules();

@@ -21,6 +21,8 @@ const CLOSED_MAX: usize = 1024;
 pub(crate) enum End {
     /// The worker disconnected cleanly.
     Closed,
+    /// The state now belongs to a new cluster, which has none of the old sessions.
+    Restored,
     /// The worker disappeared.
     Lost,
     /// The node to which the worker was connected failed, after it had received the log up to this index.
@@ -122,8 +124,11 @@ impl Core {
                 lease,
             });
             let ending = match end {
+                End::Restored if self.is_received(job) && self.has(Feature::RestoreCountsReceives) => {
+                    Ending::VisibilityExpired
+                }
                 _ if self.has_not_started(job) => Ending::Preempted,
-                End::Closed => Ending::Preempted,
+                End::Closed | End::Restored => Ending::Preempted,
                 End::WorkerLost { delivered } if lease.index > delivered => Ending::Preempted,
                 End::Lost | End::WorkerLost { .. } => Ending::Crashed(Crash::WorkerLost {
                     alone: self.runs_alone(job),

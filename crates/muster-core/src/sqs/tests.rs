@@ -610,3 +610,21 @@ fn lease_end_is_set_within_the_attempt_timeout_and_heartbeats_do_not_shorten_it(
     assert_eq!(bed.row(1).crashes, 1);
     assert!(matches!(bed.one(set(5_000)), Reply::Refused(Refusal::LeaseLost { .. })));
 }
+
+#[test]
+fn restore_counts_a_receive_that_was_in_flight() {
+    for (level, receives) in [(FOURTH_RELEASE, 0), (LEVEL_MAX, 1)] {
+        let mut bed = Harness::at_level(level);
+        bed.change_queue("failed", SqsAction::Create(SqsQueueChanges::default()));
+        for (queue, id, receives_max) in [("q", 1, 2), ("once", 2, 1)] {
+            bed.change_queue(queue, SqsAction::Create(with_dead_letters("failed", receives_max)));
+            bed.send_message(message(queue, id)).unwrap();
+            bed.receive(queue);
+        }
+        bed.core.refound(1_000_000, 8, &[]);
+        bed.core.check_invariants().unwrap();
+        assert_eq!(bed.row(1).spec.sqs().unwrap().receives, receives);
+        assert_eq!(bed.sqs_counts("q"), [1, 0, 0]);
+        assert_eq!(bed.sqs_counts("failed"), [u64::from(receives), 0, 0]);
+    }
+}
