@@ -37,6 +37,7 @@ impl Core {
         for session in open {
             self.end_session(session, End::Restored);
         }
+        self.flush_redriven();
         self.set_founding_members(members);
         self.run_freed_schedules();
         self.resolve_dependants();
