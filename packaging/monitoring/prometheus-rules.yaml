@@ -192,6 +192,23 @@ groups:
           summary: Live jobs use {{ $value | humanizePercentage }} of the backlog limit
           description: The cluster rejects a single tenant's new jobs at 80%. See docs/operations/backlogs.md.
 
+      - alert: MusterJobsWaitingForCapacity
+        # Pacing starts and stops as jobs finish, so a single sample of 0 must not reset the alert.
+        expr: max by (job, tenant) (max_over_time(muster_tenant_paced_jobs[2m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Jobs of the tenant {{ $labels.tenant }} are waiting for memory or backlog capacity
+          description: Run `muster tenant show {{ $labels.tenant }}` to see its usage. See docs/operations/overload.md.
+
+      - alert: MusterTimersLagging
+        expr: max by (job) (muster_timer_lag_seconds) > 30
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The earliest timer is {{ $value | humanizeDuration }} overdue
+          description: Scheduled jobs, retries or expiries of at least one tenant are late. See docs/operations/overload.md.
+
       - alert: MusterDiskFull
         expr: max by (job) (muster_disk_refusing) > 0
         labels: {severity: critical}

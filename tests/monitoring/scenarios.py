@@ -10,6 +10,7 @@ DEAD = f'muster_kind_jobs_finished_total{{{KIND},outcome="dead"}}'
 EXPIRED = f'muster_kind_jobs_finished_total{{{KIND},outcome="expired"}}'
 OLDEST_WAIT = f"muster_kind_oldest_wait_seconds{{{KIND}}}"
 UNROUTABLE = f"muster_kind_unroutable_jobs{{{KIND}}}"
+PACED = 'muster_tenant_paced_jobs{tenant="shop"}'
 FAST_SYNCS = 'muster_raft_fsync_duration_seconds_bucket{le="0.01"}'
 CERTIFICATE = 'muster_certificate_expires_seconds{certificate="node"}'
 
@@ -44,6 +45,8 @@ HEALTHY = {
     'muster_backlog_bytes{residency="resident"}': "100x30",
     'muster_backlog_bytes{residency="cold"}': "590x30",
     "muster_backlog_limit_bytes{}": "1000x30",
+    PACED: "0x30",
+    "muster_timer_lag_seconds{}": "1x30",
     "muster_disk_refusing{}": "0x30",
     "muster_backup_archive_lag_seconds{}": "5x30",
     "muster_backup_failures_total{}": "3x30",
@@ -66,6 +69,7 @@ HEALTHY = {
 #: Changes to `HEALTHY` that must not fire any alert.
 HARMLESS = {
     "healthy": {},
+    "a brief burst of work": {PACED: "0x10 500x4 0x14", "muster_timer_lag_seconds{}": "0x10 60x2 0x16"},
     "idle": {FAILED: "0x30", SUCCEEDED: "0x30"},
     "one failed attempt in an idle kind": {FAILED: "0x25 1x4", SUCCEEDED: "0x30"},
     "no limits and no TLS": {
@@ -119,6 +123,8 @@ PROBLEMS = [
     ("MusterLogNearCapacity", {"muster_apply_busy_ratio{}": "0.71x30"}),
     ("MusterJobMemoryHigh", {"muster_jobs_memory_bytes{}": "790x30"}),
     ("MusterBacklogNearLimit", {'muster_backlog_bytes{residency="cold"}': "610x30"}),
+    ("MusterJobsWaitingForCapacity", {PACED: "0x15 500x6 0 500x6"}),
+    ("MusterTimersLagging", {"muster_timer_lag_seconds{}": "0+5x30"}),
     ("MusterDiskFull", {"muster_disk_refusing{}": "0x29 1"}),
     ("MusterArchiveLagging", {"muster_backup_archive_lag_seconds{}": "0+60x30"}),
     ("MusterBackupFailed", {"muster_backup_failures_total{}": ONCE}),

@@ -145,7 +145,7 @@ pub use operations::{JobKeys, ReplayPlan};
 pub use queues::QueueInfo;
 pub use schedules::{CatchUp, Overlap, Schedule};
 pub use stats::{Stats, StatsPoint};
-pub use tenants::{NewTenant, Quota, TenantChange, TenantDetails, TenantInfo, TenantTotals};
+pub use tenants::{NewTenant, Quota, TenantChange, TenantDetails, TenantInfo, TenantLoad, TenantTotals};
 pub use tonic::Code;
 #[cfg(feature = "worker")]
 pub use worker::{

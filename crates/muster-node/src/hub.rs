@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use muster_core::{AuditedCall, Event, JobFilter, JobId, JobState, NodeId, SessionId, TenantId, Timestamp};
 use muster_failpoint::failpoint;
 use muster_raft::{AppliedEntry, ApplySink, SessionAttempts};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -18,6 +18,7 @@ use crate::scheduler_signals::SchedulerSignals;
 use crate::session::{Delivery, PayloadSource, SharedSession, Stop, StopReason};
 use crate::sessions::SessionsMsg;
 use crate::traces::TraceQueue;
+use crate::warning_limit::WarningLimit;
 use crate::watch::{JobChange, JobWatch, JobWatches};
 
 /// The maximum number of abandoned attempts that a node returns for all of its worker sessions together.
@@ -40,6 +41,7 @@ pub struct NodeHub {
     pub(crate) stopping: CancellationToken,
     payloads: OnceLock<PayloadSource>,
     traces: OnceLock<TraceQueue>,
+    held_order_warnings: Mutex<WarningLimit>,
     pub(crate) signals: SchedulerSignals,
     pub(crate) scheduler: Mailbox<SchedulerMsg>,
     pub(crate) sessions: Mailbox<SessionsMsg>,
@@ -229,7 +231,7 @@ impl NodeHub {
 }
 
 /// Adds the events of one log entry to the metrics that only the leader counts, such as finished and retried jobs.
-fn count(events: &[Event]) {
+fn count(events: &[Event], now: Timestamp, held_order_warnings: &Mutex<WarningLimit>) {
     let mut counts = EntryCounts::default();
     let mut lost: HashSet<JobId> = HashSet::new();
     for event in events {
@@ -237,10 +239,13 @@ fn count(events: &[Event]) {
             Event::JobEnded(row) => counts.ended(row.state),
             Event::LimitClosed { level, throttled, .. } => counts.limit_closed(*level, *throttled),
             Event::OrderHeld { queue, key, job, .. } => {
-                tracing::warn!(
-                    %job, %queue, %key,
-                    "a dead job is blocking its ordering key; redrive the job or release the key"
-                );
+                if let Some(suppressed) = held_order_warnings.lock().admit(now) {
+                    tracing::warn!(
+                        %job, %queue, %key, suppressed,
+                        "a dead job is blocking its ordering key; redrive the job or release the key \
+                         (`muster queue held` lists all such keys)"
+                    );
+                }
                 counts.orders_held += 1;
             }
             Event::Audited(record) if &*record.call.action == AuditedCall::AUTOMATIC_ROLLBACK => {
@@ -286,7 +291,7 @@ impl ApplySink for NodeHub {
             self.scheduler.cast(SchedulerMsg::Wake);
         }
         if self.signals.leads() {
-            count(&applied.events);
+            count(&applied.events, applied.now, &self.held_order_warnings);
             if let Some(traces) = self.traces.get() {
                 traces.offer(&applied.events);
             }

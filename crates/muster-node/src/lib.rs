@@ -48,6 +48,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 mod traces;
+mod warning_limit;
 mod watch;
 
 pub use error::Error;

@@ -192,6 +192,7 @@ pub mod audit_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -564,6 +565,7 @@ pub mod limit_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -1444,7 +1446,10 @@ pub struct Backlog {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WaitReason {
-    #[prost(oneof = "wait_reason::Reason", tags = "1, 2, 3, 4, 5, 6, 7, 80, 90, 150")]
+    #[prost(
+        oneof = "wait_reason::Reason",
+        tags = "1, 2, 3, 4, 5, 6, 7, 80, 90, 150, 160, 161"
+    )]
     pub reason: ::core::option::Option<wait_reason::Reason>,
 }
 /// Nested message and enum types in `WaitReason`.
@@ -1471,8 +1476,16 @@ pub mod wait_reason {
         Event(super::EventMissing),
         #[prost(message, tag = "150")]
         Steps(super::StepsWait),
+        #[prost(message, tag = "160")]
+        Memory(super::MemoryWait),
+        #[prost(message, tag = "161")]
+        Backlog(super::BacklogWait),
     }
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemoryWait {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BacklogWait {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NotDue {
     #[prost(message, optional, tag = "1")]
@@ -2432,6 +2445,7 @@ pub mod job_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -3073,6 +3087,7 @@ pub mod history_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -3523,6 +3538,26 @@ pub struct Tenant {
     pub suspended: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(uint64, tag = "22")]
     pub backlog_bytes: u64,
+    #[prost(message, optional, tag = "23")]
+    pub load: ::core::option::Option<TenantLoad>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TenantLoad {
+    #[prost(uint64, tag = "1")]
+    pub memory_bytes: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub memory_by_cause: ::prost::alloc::vec::Vec<MemoryUse>,
+    #[prost(uint64, tag = "3")]
+    pub paced_jobs: u64,
+    #[prost(uint64, tag = "4")]
+    pub held_ordering_keys: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemoryUse {
+    #[prost(string, tag = "1")]
+    pub cause: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quota {
@@ -4175,6 +4210,7 @@ pub enum TenantOrder {
     Unspecified = 0,
     Busiest = 1,
     Troubled = 2,
+    Memory = 3,
 }
 impl TenantOrder {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4186,6 +4222,7 @@ impl TenantOrder {
             Self::Unspecified => "TENANT_ORDER_UNSPECIFIED",
             Self::Busiest => "TENANT_ORDER_BUSIEST",
             Self::Troubled => "TENANT_ORDER_TROUBLED",
+            Self::Memory => "TENANT_ORDER_MEMORY",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -4194,6 +4231,7 @@ impl TenantOrder {
             "TENANT_ORDER_UNSPECIFIED" => Some(Self::Unspecified),
             "TENANT_ORDER_BUSIEST" => Some(Self::Busiest),
             "TENANT_ORDER_TROUBLED" => Some(Self::Troubled),
+            "TENANT_ORDER_MEMORY" => Some(Self::Memory),
             _ => None,
         }
     }
@@ -4206,6 +4244,7 @@ pub mod queue_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -4480,6 +4519,7 @@ pub mod kind_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -4682,6 +4722,7 @@ pub mod tenant_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -4932,6 +4973,7 @@ pub mod cluster_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -5569,6 +5611,7 @@ pub mod alert_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -5870,6 +5913,7 @@ pub mod backup_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -6182,6 +6226,7 @@ pub mod batch_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -6539,6 +6584,7 @@ pub mod dead_job_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -6799,6 +6845,7 @@ pub mod event_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -7107,6 +7154,7 @@ pub mod key_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -7535,6 +7583,7 @@ pub mod monitoring_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -7800,6 +7849,7 @@ pub mod replay_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -8087,6 +8137,7 @@ pub mod rollout_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -8707,6 +8758,7 @@ pub mod schedule_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -9170,6 +9222,7 @@ pub mod stats_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -9473,6 +9526,7 @@ pub mod usage_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -9695,6 +9749,7 @@ pub mod watch_token_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -10052,6 +10107,7 @@ pub mod workflow_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -10891,6 +10947,7 @@ pub mod worker_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;

@@ -203,27 +203,51 @@ pub(crate) fn json(tenant: &TenantInfo) -> Value {
 }
 
 pub(crate) fn details_headings() -> Vec<&'static str> {
-    HEADINGS.into_iter().chain(["BACKLOG"]).collect()
+    HEADINGS.into_iter().chain(["BACKLOG", "MEMORY"]).collect()
 }
 
 pub(crate) fn details_row(details: &TenantDetails) -> Vec<String> {
     let mut cells = row(&details.tenant);
-    cells.push(backlog(details));
+    cells.extend([backlog(details), memory(details)]);
     cells
 }
 
 pub(crate) fn details_page(details: &TenantDetails) -> String {
-    format!(
-        "{}\n{}",
-        page(&details.tenant),
-        table::fact("backlog", backlog(details))
-    )
+    let mut lines = vec![page(&details.tenant), table::fact("backlog", backlog(details))];
+    if let Some(load) = &details.load {
+        lines.push(table::fact("memory", human::size(load.memory_bytes)));
+        for (cause, bytes) in &load.memory_by_cause {
+            lines.push(table::fact("", format!("{cause}: {}", human::size(*bytes))));
+        }
+        lines.push(table::fact("paced jobs", human::count(load.paced_jobs)));
+        lines.push(table::fact("held keys", human::count(load.held_ordering_keys)));
+    } else {
+        lines.push(table::fact("memory", "unknown"));
+    }
+    lines.join("\n")
 }
 
 pub(crate) fn details_json(details: &TenantDetails) -> Value {
     let mut value = json(&details.tenant);
     value["backlog_bytes"] = details.backlog_bytes.into();
+    let load = details.load.as_ref();
+    value["memory_bytes"] = load.map(|load| load.memory_bytes).into();
+    value["memory_by_cause"] = load.map_or(Value::Null, |load| load.memory_by_cause.iter().cloned().collect());
+    value["paced_jobs"] = load.map(|load| load.paced_jobs).into();
+    value["held_ordering_keys"] = load.map(|load| load.held_ordering_keys).into();
     value
+}
+
+/// Formats the tenant's memory with its largest cause, such as `3 MiB (schedules)`.
+fn memory(details: &TenantDetails) -> String {
+    let Some(load) = &details.load else {
+        return "unknown".to_owned();
+    };
+    let size = human::size(load.memory_bytes);
+    match load.memory_by_cause.first() {
+        Some((cause, _)) => format!("{size} ({cause})"),
+        None => size,
+    }
 }
 
 fn backlog(details: &TenantDetails) -> String {
@@ -284,10 +308,40 @@ mod tests {
                 backlog_bytes,
                 ..Default::default()
             });
-            assert_eq!(details_row(&details)[details_headings().len() - 1], text);
-            assert!(details_page(&details).ends_with(&format!("\nbacklog       {text}")));
+            assert_eq!(details_row(&details)[HEADINGS.len()], text);
+            assert!(details_page(&details).contains(&format!("\nbacklog       {text}\n")));
             assert_eq!(details_json(&details)["backlog_bytes"], value);
         }
+    }
+
+    #[test]
+    fn shows_memory_by_cause_unless_node_omits_it() {
+        let old = TenantDetails::from(proto::Tenant::default());
+        assert_eq!(memory(&old), "unknown");
+        assert_eq!(details_json(&old)["memory_by_cause"], Value::Null);
+
+        let uses = [("schedules", 2_048), ("routing", 1_024)].map(|(cause, bytes)| proto::MemoryUse {
+            cause: cause.to_owned(),
+            bytes,
+        });
+        let details = TenantDetails::from(proto::Tenant {
+            load: Some(proto::TenantLoad {
+                memory_bytes: 3_072,
+                memory_by_cause: uses.into(),
+                paced_jobs: 4,
+                held_ordering_keys: 5,
+            }),
+            ..Default::default()
+        });
+        assert_eq!(details_row(&details)[details_headings().len() - 1], "3 KiB (schedules)");
+        let expected = "
+memory        3 KiB
+              schedules: 2 KiB
+              routing: 1 KiB
+paced jobs    4
+held keys     5";
+        assert!(details_page(&details).ends_with(expected));
+        assert_eq!(details_json(&details)["memory_by_cause"]["routing"], 1_024);
     }
 
     #[test]

@@ -138,6 +138,10 @@ pub enum WaitReason {
     },
     /// The handler is suspended until some of its steps complete.
     Steps(StepsWait),
+    /// The job's tenant has used its share of the job memory. [`Client::get_tenant_details`] shows the causes.
+    Memory,
+    /// The tenant's jobs that have already started need the rest of its share of `backlog_limit`.
+    Backlog,
     /// A reason that this version of the client does not recognise.
     Unknown,
 }
@@ -352,6 +356,8 @@ impl WaitReason {
             },
             Some(Why::Limit(wait)) => LimitWait::from_proto(wait).map_or(Self::Unknown, Self::Limit),
             Some(Why::NoSlot(_)) => Self::NoSlot,
+            Some(Why::Memory(_)) => Self::Memory,
+            Some(Why::Backlog(_)) => Self::Backlog,
             Some(Why::UniqueKey(wait)) => Self::UniqueKey(UniqueKeyWait {
                 holder_state: (wait.holder_state != 0).then(|| JobState::from_proto(wait.holder_state)),
                 until: time(wait.until),

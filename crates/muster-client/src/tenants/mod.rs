@@ -200,7 +200,7 @@ impl From<v1::Tenant> for TenantInfo {
     }
 }
 
-/// A tenant together with the size of its backlog. Returned by [`Client::tenant_details`].
+/// A tenant together with the size of its backlog and its memory use. Returned by [`Client::tenant_details`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TenantDetails {
@@ -209,15 +209,45 @@ pub struct TenantDetails {
     /// Size of the tenant's live jobs with their errors, logs and steps, which counts towards its share of
     /// `backlog_limit`. `None` if the size is unknown, because the node runs release 0.3.
     pub backlog_bytes: Option<u64>,
+    /// The tenant's memory use, and the work that is held back. `None` if the node runs release 0.4 or earlier.
+    pub load: Option<TenantLoad>,
+}
+
+/// The memory that a tenant uses, and its work that is held back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TenantLoad {
+    /// Memory that cannot be moved to disk, which counts towards the tenant's share of the job memory.
+    pub memory_bytes: u64,
+    /// The causes of `memory_bytes`, such as `running_jobs` or `schedules`, with their bytes. The largest comes first.
+    pub memory_by_cause: Vec<(String, u64)>,
+    /// Number of available jobs that are waiting for memory or for backlog capacity.
+    pub paced_jobs: u64,
+    /// Number of ordering keys that the tenant's dead jobs hold.
+    pub held_ordering_keys: u64,
 }
 
 impl From<v1::Tenant> for TenantDetails {
-    fn from(tenant: v1::Tenant) -> Self {
+    fn from(mut tenant: v1::Tenant) -> Self {
+        let load = tenant.load.take().map(|load| TenantLoad {
+            memory_bytes: load.memory_bytes,
+            memory_by_cause: load
+                .memory_by_cause
+                .into_iter()
+                .map(|used| (used.cause, used.bytes))
+                .collect(),
+            paced_jobs: load.paced_jobs,
+            held_ordering_keys: load.held_ordering_keys,
+        });
         let bytes = tenant.backlog_bytes;
         let tenant = TenantInfo::from(tenant);
         // Every job has a size, so 0 bytes for a tenant with live jobs means that the field is missing.
         let backlog_bytes = (bytes > 0 || tenant.live() == 0).then_some(bytes);
-        Self { tenant, backlog_bytes }
+        Self {
+            tenant,
+            backlog_bytes,
+            load,
+        }
     }
 }
 
@@ -269,7 +299,7 @@ impl Client {
         Ok(self.read_tenant(name, Consistency::Linearizable).await?.0)
     }
 
-    /// Like [`Client::get_tenant`], but includes the size of the tenant's backlog.
+    /// Like [`Client::get_tenant`], but includes the size of the tenant's backlog and its memory use.
     pub async fn get_tenant_details(&self, name: &str) -> Result<TenantDetails> {
         Ok(self.read_tenant(name, Consistency::Linearizable).await?.0)
     }
@@ -294,7 +324,7 @@ impl Client {
         Ok(self.read_tenants(Consistency::Linearizable, None).await?.0)
     }
 
-    /// Like [`Client::tenants`], but includes the size of each tenant's backlog.
+    /// Like [`Client::tenants`], but includes the size of each tenant's backlog and its memory use.
     pub async fn tenant_details(&self) -> Result<Vec<TenantDetails>> {
         Ok(self.read_tenants(Consistency::Linearizable, None).await?.0)
     }

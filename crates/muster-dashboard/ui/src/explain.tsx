@@ -152,6 +152,13 @@ const sentence = (reason: WaitReason, told: Explanation): Sentence => {
       more: until && `If the event does not arrive, the job ${wait.runOnTimeout ? 'runs' : 'expires'} ${ago(until)}.`,
     };
   }
+  if (reason.memory || reason.backlog) {
+    return {
+      title: reason.memory ? `The tenant ${job.tenant} has used its share of the memory` : `The started jobs of the tenant ${job.tenant} need the rest of its backlog capacity`,
+      more: <>Let the tenant’s other work finish, cancel some of it, or raise <code>{reason.memory ? 'memory_limit' : 'backlog_limit'}</code>.</>,
+      help: <To page="tenants" query={{ name: job.tenant }} class="button">View tenant</To>,
+    };
+  }
   if (reason.steps) return stepsWait(reason.steps);
   if (reason.limit) return limit(reason.limit);
   if (!reason.noSlot) return { title: 'The dashboard cannot display the reason; run this command for details', more: <code>muster job explain {job.id}</code> };

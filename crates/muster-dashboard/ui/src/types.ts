@@ -203,6 +203,19 @@ export type Tenant = {
   retention?: Retention;
   suspended?: string;
   backlogBytes?: string;
+  load?: TenantLoad;
+};
+
+export type TenantLoad = {
+  memoryBytes?: string;
+  memoryByCause?: MemoryUse[];
+  pacedJobs?: string;
+  heldOrderingKeys?: string;
+};
+
+export type MemoryUse = {
+  cause?: string;
+  bytes?: string;
 };
 
 export type Quota = {
@@ -541,7 +554,7 @@ export type TransferLeaderResponse = {
 
 export type PriorityOrder = "PRIORITY_ORDER_UNSPECIFIED" | "PRIORITY_ORDER_AGING" | "PRIORITY_ORDER_STRICT" | "PRIORITY_ORDER_FIFO";
 
-export type TenantOrder = "TENANT_ORDER_UNSPECIFIED" | "TENANT_ORDER_BUSIEST" | "TENANT_ORDER_TROUBLED";
+export type TenantOrder = "TENANT_ORDER_UNSPECIFIED" | "TENANT_ORDER_BUSIEST" | "TENANT_ORDER_TROUBLED" | "TENANT_ORDER_MEMORY";
 
 export type AlertRule = {
   name: string;
@@ -1489,6 +1502,14 @@ export type WaitReason = {
   parents?: ParentsWait;
   event?: EventMissing;
   steps?: StepsWait;
+  memory?: MemoryWait;
+  backlog?: BacklogWait;
+};
+
+export type MemoryWait = {
+};
+
+export type BacklogWait = {
 };
 
 export type NotDue = {

@@ -21,7 +21,7 @@ pub(crate) use jobs::{
     payload, priority, state, state_name,
 };
 pub(crate) use limits::{level, limit, rate};
-pub(crate) use tenants::{held_order, kind_of, queue, retention, tenant};
+pub(crate) use tenants::{held_order, kind_of, queue, retention, tenant, tenant_load};
 pub(crate) use time::{TimeOfDay, duration, millis, some_millis, timestamp};
 pub(crate) use workers::{
     ack, finished_attempt, leased, running_attempt, session_id, unroutable, worker, worker_match,

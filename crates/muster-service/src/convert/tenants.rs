@@ -1,7 +1,9 @@
 //! Converts tenants, their queues and their kinds to protobuf.
 
+use std::cmp::Reverse;
+
 use muster_core::ranges::SCHEDULES_DEFAULT;
-use muster_core::{AGING_STRICT, Keep, KindView, OrderView, QueueView, TenantView, Timestamp};
+use muster_core::{AGING_STRICT, Core, Keep, KindView, OrderView, QueueView, TenantView, Timestamp};
 use muster_proto::v1;
 
 use super::jobs::state;
@@ -31,7 +33,7 @@ pub(crate) fn queue(view: &QueueView, now: Timestamp) -> v1::Queue {
 
 /// Converts a tenant's settings, job counts and quota usage to protobuf. `now` determines its remaining enqueue rate
 /// tokens.
-pub(crate) fn tenant(view: &TenantView, now: Timestamp) -> v1::Tenant {
+pub(crate) fn tenant(view: &TenantView, load: v1::TenantLoad, now: Timestamp) -> v1::Tenant {
     let settings = &view.settings;
     let totals = &view.totals;
     let (order, aging) = match settings.aging {
@@ -78,6 +80,23 @@ pub(crate) fn tenant(view: &TenantView, now: Timestamp) -> v1::Tenant {
         running_slots: view.running_slots,
         backlog_bytes: view.backlog_bytes,
         suspended: view.suspended.as_ref().map(ToString::to_string),
+        load: Some(load),
+    }
+}
+
+/// Reads a tenant's memory use and the work that is held back.
+pub(crate) fn tenant_load(core: &Core, view: &TenantView) -> v1::TenantLoad {
+    let mut causes = core.memory_by_cause(view.id);
+    causes.sort_by_key(|(_, bytes)| Reverse(*bytes));
+    let uses = causes.iter().map(|(cause, bytes)| v1::MemoryUse {
+        cause: cause.as_str().to_owned(),
+        bytes: *bytes,
+    });
+    v1::TenantLoad {
+        memory_bytes: causes.iter().map(|(_, bytes)| bytes).sum(),
+        memory_by_cause: uses.collect(),
+        paced_jobs: core.paced_jobs(view.id),
+        held_ordering_keys: view.held_orders,
     }
 }
 

@@ -94,3 +94,34 @@ async fn only_leader_exports_job_series_and_failover_does_not_recount() {
     let scrape = until(&cluster, leader, &[(other, 50)]).await;
     assert_eq!(scrape.matches("muster_kind_jobs_enqueued_total{").count(), 201);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn command_line_and_metrics_report_the_same_tenant_memory() {
+    let cluster = Cluster::start().await;
+    for command in [
+        "tenant create shop",
+        "schedule create yearly --cron @yearly report --tenant shop",
+    ] {
+        cluster.muster(command).await.assert_success();
+    }
+    let shown = cluster.muster("tenant show shop -o json").await.assert_success().json();
+    let bytes = u32::try_from(shown["memory_by_cause"]["schedules"].as_u64().unwrap()).unwrap();
+    assert_eq!(shown["paced_jobs"], 0);
+    assert_eq!(shown["held_ordering_keys"], 0);
+    let listed = cluster
+        .muster("tenant list --sort memory")
+        .await
+        .assert_success()
+        .stdout;
+    let largest = listed.lines().nth(1).unwrap();
+    assert!(
+        largest.starts_with("shop") && largest.contains("(schedules)"),
+        "{listed}"
+    );
+    let expected = [
+        (r#"muster_tenant_memory_bytes{tenant="shop",cause="schedules"}"#, bytes),
+        (r#"muster_tenant_paced_jobs{tenant="shop"}"#, 0),
+        ("muster_timer_lag_seconds", 0),
+    ];
+    until(&cluster, cluster.leader().await, &expected).await;
+}

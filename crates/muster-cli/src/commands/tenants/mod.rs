@@ -6,8 +6,8 @@ pub(crate) mod lifecycle;
 
 use std::cmp::Reverse;
 
-use clap::{ArgGroup, Args, Subcommand};
-use muster_client::{NewTenant, PriorityOrder, Quota, RateLimit, Retention, TenantChange, TenantInfo};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
+use muster_client::{NewTenant, PriorityOrder, Quota, RateLimit, Retention, TenantChange, TenantDetails, TenantInfo};
 use muster_server::ranges;
 use serde_json::Value;
 
@@ -27,12 +27,15 @@ pub enum Verb {
         #[command(flatten)]
         settings: Settings,
     },
-    /// List all tenants, ordered by the size of their live jobs
+    /// List all tenants, largest first
     List {
+        /// The column by which to sort the table
+        #[arg(long, value_enum, default_value = "backlog")]
+        sort: SortBy,
         #[command(flatten)]
         stale: Stale,
     },
-    /// Show a tenant's settings, job counts and quota usage
+    /// Show a tenant's settings, job counts, quota usage and memory by cause
     Show {
         /// Tenant name
         name: String,
@@ -101,6 +104,24 @@ pub enum Verb {
         #[arg(allow_negative_numbers = true, value_parser = parse::bytes_bound)]
         size: Option<u64>,
     },
+}
+
+/// The order of the table of tenants.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum SortBy {
+    /// The size of the tenant's live jobs
+    Backlog,
+    /// The tenant's memory that cannot be moved to disk
+    Memory,
+}
+
+impl SortBy {
+    fn size(self, details: &TenantDetails) -> Option<u64> {
+        match self {
+            Self::Backlog => details.backlog_bytes,
+            Self::Memory => details.load.as_ref().map(|load| load.memory_bytes),
+        }
+    }
 }
 
 /// Settings of a tenant.
@@ -238,7 +259,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 run.output.text(value, &page);
             }
         }
-        Verb::List { stale } => {
+        Verb::List { sort, stale } => {
             let failed = |error| Failure::new("list the tenants", error);
             let (mut found, stale) = if stale.stale {
                 let (found, stale) = run.client.stale().tenant_details().await.map_err(failed)?.split();
@@ -247,8 +268,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 (run.client.tenant_details().await.map_err(failed)?, None)
             };
             let value = found.iter().map(tenants::details_json).collect::<Value>();
-            // Sort the table so that the largest backlogs come first. The JSON output stays in name order.
-            found.sort_by_key(|details| Reverse((details.backlog_bytes, details.tenant.bytes)));
+            // Sort the table so that the largest tenants come first. The JSON output stays in name order.
+            found.sort_by_key(|details| Reverse((sort.size(details), details.tenant.bytes)));
             let rows = found.iter().map(tenants::details_row).collect();
             run.output
                 .rows_with_freshness(value, &tenants::details_headings(), rows, stale.as_ref());

@@ -65,10 +65,15 @@ pub(crate) fn page(
             }
             None => fact(name, line(reason, explained, bounds, now)),
         }
-        if let WaitReason::Steps(wait) = reason {
-            for remedy in steps::remedies(job, wait) {
-                fact("remedy", remedy);
+        match reason {
+            WaitReason::Steps(wait) => {
+                for remedy in steps::remedies(job, wait) {
+                    fact("remedy", remedy);
+                }
             }
+            WaitReason::Memory => fact("remedy", shortage_remedy(job, "memory_limit")),
+            WaitReason::Backlog => fact("remedy", shortage_remedy(job, "backlog_limit")),
+            _ => {}
         }
     }
     if let Some(failure) = &job.failure {
@@ -126,6 +131,13 @@ pub(crate) fn status_phrase(
     let holder = explained.holder.as_ref()?;
     let since = human::relative(explained.job.started_at, now);
     Some(format!("is running on worker {}, started {since}", holder.worker))
+}
+
+fn shortage_remedy(job: &JobInfo, setting: &str) -> String {
+    format!(
+        "check muster tenant show {}; let the tenant's other work finish, cancel some of it, or raise {setting}",
+        job.tenant
+    )
 }
 
 fn jobs_ahead(count: u64, is_lower_bound: bool) -> String {
@@ -198,6 +210,11 @@ fn line(reason: &WaitReason, explained: &JobExplanation, bounds: LowerBounds, no
         WaitReason::UniqueKey(wait) => unique::wait(wait, now),
         WaitReason::Event { wait, until } => events::missing(wait, *until, now),
         WaitReason::Steps(wait) => steps::wait(wait, now),
+        WaitReason::Memory => format!("memory: tenant {} has used its share", job.tenant),
+        WaitReason::Backlog => format!(
+            "backlog capacity: the started jobs of tenant {} need the rest of its share",
+            job.tenant
+        ),
         WaitReason::Parents { count, first } => {
             let named = first.iter().take(3).map(|(job, state)| format!("{job} ({state})"));
             let named = named.collect::<Vec<_>>().join(", ");
@@ -490,6 +507,8 @@ fn reason_json(reason: &WaitReason, bounds: LowerBounds) -> Value {
             "holders": wait.holders,
         }),
         WaitReason::NoSlot => json!({ "reason": "no_slot" }),
+        WaitReason::Memory => json!({ "reason": "memory" }),
+        WaitReason::Backlog => json!({ "reason": "backlog" }),
         WaitReason::UniqueKey(wait) => unique::wait_json(wait),
         WaitReason::Steps(wait) => steps::wait_json(wait),
         WaitReason::Event { wait, until } => {

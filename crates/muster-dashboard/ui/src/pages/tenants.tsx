@@ -8,6 +8,7 @@ import { Act, Bar, Card, Empty, Filter, May, Pill, Shown, Table, Title, To } fro
 import { PausedBy } from '../pauses';
 import { param } from '../route';
 import { BUSIEST, findShares, findTenants } from '../shares';
+import { TenantMemory } from '../tenant-memory';
 import type { Tenant } from '../types';
 
 const settings = (tenant?: Tenant): Field[] => [
@@ -123,6 +124,7 @@ export const TenantsPage = () => {
           }
         </Shown>
       </Card>
+      <TenantMemory nameContains={nameContains} />
     </>
   );
 };

@@ -1,6 +1,8 @@
 //! Explains why a job is not running.
 
-use muster_core::{Explanation, Holder, JobId, LimitCause, LimitLevel, LimitWait, OrderWait, TenantId, WaitReason};
+use muster_core::{
+    Explanation, Holder, JobId, LimitCause, LimitLevel, LimitWait, OrderWait, Shortage, TenantId, WaitReason,
+};
 use muster_proto::v1;
 use muster_proto::v1::limit_wait::Cause;
 use muster_proto::v1::wait_reason::Reason as Why;
@@ -120,6 +122,8 @@ impl Api {
             }),
             WaitReason::Limit(wait) => Why::Limit(self.limit_wait(tenant, wait)),
             WaitReason::NoSlot => Why::NoSlot(v1::NoSlot {}),
+            WaitReason::Shortage(Shortage::Memory) => Why::Memory(v1::MemoryWait {}),
+            WaitReason::Shortage(Shortage::Backlog) => Why::Backlog(v1::BacklogWait {}),
             WaitReason::UniqueKey(wait) => Why::UniqueKey(v1::UniqueKeyWait {
                 key: wait.key.to_string(),
                 holder: wait.holder.to_string(),

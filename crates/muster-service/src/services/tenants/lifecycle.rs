@@ -10,7 +10,6 @@ use tokio::time::Instant;
 use crate::api::{Api, unexpected};
 use crate::bounds::NOTE_BYTES_MAX;
 use crate::caller::Caller;
-use crate::convert;
 use crate::errors::Error;
 use crate::services::jobs::list::HISTORY_BUDGET;
 use crate::validate;
@@ -155,6 +154,6 @@ impl Api {
         };
         let view = read_back.await;
         let view = view.map_err(|error| Error::Unknown(format!("reading the stored value: {error}")))?;
-        Ok(convert::tenant(&view, self.raft().clock()))
+        Ok(self.describe_tenant(&view))
     }
 }

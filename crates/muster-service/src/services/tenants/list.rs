@@ -15,6 +15,9 @@ use crate::{convert, validate};
 /// The maximum length of a tenant name.
 const TEXT_MAX: usize = 128;
 
+/// A tenant and the bytes of memory that it uses, which are read only if they determine the order.
+type Candidate = (TenantView, u64);
+
 impl Api {
     pub(crate) async fn list_tenants(
         &self,
@@ -23,24 +26,41 @@ impl Api {
     ) -> Result<v1::ListTenantsResponse, Error> {
         let wanted = TenantQuery::new(&request)?;
         let read = self.begin_read(request.consistency, caller.deadline).await?;
-        let (mut tenants, mut sums) = (Vec::new(), v1::TenantSums::default());
+        let (mut tenants, mut sums) = (Vec::<Candidate>::new(), v1::TenantSums::default());
         // The sums need every tenant, and there may be 100,000. Only candidates for the page are retained.
         let mut cursor = Some(TenantId(0));
         while let Some(after) = cursor {
-            let mut chunk;
+            let mut chunk: Vec<TenantView>;
             (chunk, cursor) = self.raft().read(|core| core.tenants_after(after, ROWS_PER_LOCK));
             chunk.retain(|view| caller.access.may(Right::Read, view.id));
             add_to_sums(&mut sums, &chunk);
-            tenants.append(&mut chunk);
+            if wanted.order == TenantOrder::Memory {
+                let memory: Vec<_> = self
+                    .raft()
+                    .read(|core| chunk.iter().map(|view| core.memory_of(view.id)).collect());
+                tenants.extend(chunk.into_iter().zip(memory));
+            } else {
+                tenants.extend(chunk.into_iter().map(|view| (view, 0)));
+            }
             if tenants.len() / 2 > wanted.size {
                 tenants = wanted.with_one_more().page(&tenants).0.into_iter().cloned().collect();
             }
             tokio::task::yield_now().await;
         }
         let (page, more) = wanted.page(&tenants);
+        let mut loads = Vec::with_capacity(page.len());
+        for chunk in page.chunks(ROWS_PER_LOCK) {
+            self.raft()
+                .read(|core| loads.extend(chunk.iter().map(|(view, _)| convert::tenant_load(core, view))));
+            tokio::task::yield_now().await;
+        }
         let now = self.raft().clock();
         Ok(v1::ListTenantsResponse {
-            tenants: page.into_iter().map(|view| convert::tenant(view, now)).collect(),
+            tenants: page
+                .into_iter()
+                .zip(loads)
+                .map(|((view, _), load)| convert::tenant(view, load, now))
+                .collect(),
             more,
             sums: Some(sums),
             freshness: read.freshness(),
@@ -61,7 +81,7 @@ impl<'a> TenantQuery<'a> {
         validate::text("after", &request.after, TEXT_MAX)?;
         let name_contains = validate::text("name_contains", &request.name_contains, TEXT_MAX)?;
         let order = TenantOrder::try_from(request.order)
-            .map_err(|_| Violation::new(Reason::EnumInvalid, "order", request.order.to_string(), "0 to 2"))?;
+            .map_err(|_| Violation::new(Reason::EnumInvalid, "order", request.order.to_string(), "0 to 3"))?;
         if order != TenantOrder::Unspecified && !request.after.is_empty() {
             let allowed = "no value unless sorting by name, because other sort orders can change between pages";
             return Err(Violation::new(
@@ -93,15 +113,17 @@ impl<'a> TenantQuery<'a> {
     }
 
     /// Returns the first page of matching tenants in the requested order, and whether there are more.
-    fn page<'t>(&self, tenants: &'t [TenantView]) -> (Vec<&'t TenantView>, bool) {
+    fn page<'t>(&self, tenants: &'t [Candidate]) -> (Vec<&'t Candidate>, bool) {
         let fits = |name: &str| {
             name > self.after
                 && (self.name_contains.is_empty() || name.to_ascii_lowercase().contains(&self.name_contains))
         };
-        let mut page: Vec<_> = tenants.iter().filter(|view| fits(&view.name)).collect();
-        let sort_key = |view: &&'t TenantView| {
+        let mut page: Vec<_> = tenants.iter().filter(|(view, _)| fits(&view.name)).collect();
+        let sort_key = |candidate: &&'t Candidate| {
+            let (view, memory) = *candidate;
             let rank = match self.order {
                 TenantOrder::Unspecified => (0, 0),
+                TenantOrder::Memory => (*memory, 0),
                 TenantOrder::Busiest => (view.running_slots, view.live.available),
                 TenantOrder::Troubled => (
                     view.totals.dead + view.live.available + u64::from(view.suspended.is_some()),
@@ -138,6 +160,7 @@ mod tests {
         [("shop", 2, 0), ("atlas", 0, 9), ("mill", 5, 1), ("Workshop", 0, 0)].map(|(name, running_slots, available)| {
             TenantView {
                 backlog_bytes: 0,
+                held_orders: 0,
                 id: TenantId(1),
                 name: name.into(),
                 settings: TenantSettings::default(),
@@ -164,11 +187,11 @@ mod tests {
             order,
             consistency: 0,
         };
-        let tenants = tenants();
+        let tenants: Vec<Candidate> = tenants().into_iter().zip([1, 3, 2, 4]).collect();
         match TenantQuery::new(&request).map(|wanted| wanted.page(&tenants)) {
             Ok((page, more)) => page
                 .iter()
-                .map(|view| &*view.name)
+                .map(|(view, _)| &*view.name)
                 .chain(more.then_some("+"))
                 .collect::<Vec<_>>()
                 .join(" "),
@@ -188,6 +211,7 @@ mod tests {
         assert_eq!(list(2, "", "SHOP", 0), "Workshop shop");
         assert_eq!(list(3, "", "", TenantOrder::Busiest.into()), "mill shop atlas +");
         assert_eq!(list(1, "", "", TenantOrder::Troubled.into()), "atlas +");
+        assert_eq!(list(3, "", "", TenantOrder::Memory.into()), "Workshop atlas mill +");
         let mut all = v1::TenantSums::default();
         add_to_sums(&mut all, &tenants());
         assert_eq!((all.tenants, all.running_slots, all.available), (4, 7, 10));
@@ -196,7 +220,7 @@ mod tests {
     #[test]
     fn invalid_paging_is_rejected() {
         assert_eq!(list(1_001, "", "", 0), "OUT_OF_RANGE");
-        assert_eq!(list(1, "", "", 3), "ENUM_INVALID");
+        assert_eq!(list(1, "", "", 4), "ENUM_INVALID");
         assert_eq!(list(1, "atlas", "", TenantOrder::Busiest.into()), "FIELDS_EXCLUSIVE");
     }
 }

@@ -3,7 +3,7 @@
 pub(crate) mod lifecycle;
 pub(crate) mod list;
 
-use muster_core::{Command, Name, Reply, Right};
+use muster_core::{Command, Name, Reply, Right, TenantView};
 use muster_proto::v1;
 
 use crate::api::{Api, unexpected};
@@ -54,7 +54,7 @@ impl Api {
             .read(|core| core.tenant_id(&name).and_then(|id| core.tenant(id)));
         let tenant = view.ok_or(Error::TenantNotFound(name))?;
         Ok(v1::GetTenantResponse {
-            tenant: Some(convert::tenant(&tenant, self.raft().clock())),
+            tenant: Some(self.describe_tenant(&tenant)),
             freshness: read.freshness(),
         })
     }
@@ -74,6 +74,11 @@ impl Api {
         let view = read_back
             .await
             .map_err(|error| Error::Unknown(format!("reading the stored value: {error}")))?;
-        Ok(convert::tenant(&view, self.raft().clock()))
+        Ok(self.describe_tenant(&view))
+    }
+
+    fn describe_tenant(&self, view: &TenantView) -> v1::Tenant {
+        let load = self.raft().read(|core| convert::tenant_load(core, view));
+        convert::tenant(view, load, self.raft().clock())
     }
 }

@@ -25,6 +25,7 @@ class TenantOrder(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     TENANT_ORDER_UNSPECIFIED: _ClassVar[TenantOrder]
     TENANT_ORDER_BUSIEST: _ClassVar[TenantOrder]
     TENANT_ORDER_TROUBLED: _ClassVar[TenantOrder]
+    TENANT_ORDER_MEMORY: _ClassVar[TenantOrder]
 PRIORITY_ORDER_UNSPECIFIED: PriorityOrder
 PRIORITY_ORDER_AGING: PriorityOrder
 PRIORITY_ORDER_STRICT: PriorityOrder
@@ -32,6 +33,7 @@ PRIORITY_ORDER_FIFO: PriorityOrder
 TENANT_ORDER_UNSPECIFIED: TenantOrder
 TENANT_ORDER_BUSIEST: TenantOrder
 TENANT_ORDER_TROUBLED: TenantOrder
+TENANT_ORDER_MEMORY: TenantOrder
 
 class ListQueuesRequest(_message.Message):
     __slots__ = ("consistency",)
@@ -316,7 +318,7 @@ class ReleaseOrderResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class Tenant(_message.Message):
-    __slots__ = ("name", "weight", "totals", "scheduled", "available", "running", "retrying", "payload_bytes_max", "blocked", "quota", "bytes", "enqueue_tokens", "concurrency", "priority_order", "aging", "guaranteed_slots", "running_slots", "retention", "suspended", "backlog_bytes")
+    __slots__ = ("name", "weight", "totals", "scheduled", "available", "running", "retrying", "payload_bytes_max", "blocked", "quota", "bytes", "enqueue_tokens", "concurrency", "priority_order", "aging", "guaranteed_slots", "running_slots", "retention", "suspended", "backlog_bytes", "load")
     NAME_FIELD_NUMBER: _ClassVar[int]
     WEIGHT_FIELD_NUMBER: _ClassVar[int]
     TOTALS_FIELD_NUMBER: _ClassVar[int]
@@ -337,6 +339,7 @@ class Tenant(_message.Message):
     RETENTION_FIELD_NUMBER: _ClassVar[int]
     SUSPENDED_FIELD_NUMBER: _ClassVar[int]
     BACKLOG_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LOAD_FIELD_NUMBER: _ClassVar[int]
     name: str
     weight: int
     totals: TenantTotals
@@ -357,7 +360,28 @@ class Tenant(_message.Message):
     retention: _history_pb2.Retention
     suspended: str
     backlog_bytes: int
-    def __init__(self, name: _Optional[str] = ..., weight: _Optional[int] = ..., totals: _Optional[_Union[TenantTotals, _Mapping]] = ..., scheduled: _Optional[int] = ..., available: _Optional[int] = ..., running: _Optional[int] = ..., retrying: _Optional[int] = ..., payload_bytes_max: _Optional[int] = ..., blocked: _Optional[int] = ..., quota: _Optional[_Union[Quota, _Mapping]] = ..., bytes: _Optional[int] = ..., enqueue_tokens: _Optional[int] = ..., concurrency: _Optional[int] = ..., priority_order: _Optional[_Union[PriorityOrder, str]] = ..., aging: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., guaranteed_slots: _Optional[int] = ..., running_slots: _Optional[int] = ..., retention: _Optional[_Union[_history_pb2.Retention, _Mapping]] = ..., suspended: _Optional[str] = ..., backlog_bytes: _Optional[int] = ...) -> None: ...
+    load: TenantLoad
+    def __init__(self, name: _Optional[str] = ..., weight: _Optional[int] = ..., totals: _Optional[_Union[TenantTotals, _Mapping]] = ..., scheduled: _Optional[int] = ..., available: _Optional[int] = ..., running: _Optional[int] = ..., retrying: _Optional[int] = ..., payload_bytes_max: _Optional[int] = ..., blocked: _Optional[int] = ..., quota: _Optional[_Union[Quota, _Mapping]] = ..., bytes: _Optional[int] = ..., enqueue_tokens: _Optional[int] = ..., concurrency: _Optional[int] = ..., priority_order: _Optional[_Union[PriorityOrder, str]] = ..., aging: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., guaranteed_slots: _Optional[int] = ..., running_slots: _Optional[int] = ..., retention: _Optional[_Union[_history_pb2.Retention, _Mapping]] = ..., suspended: _Optional[str] = ..., backlog_bytes: _Optional[int] = ..., load: _Optional[_Union[TenantLoad, _Mapping]] = ...) -> None: ...
+
+class TenantLoad(_message.Message):
+    __slots__ = ("memory_bytes", "memory_by_cause", "paced_jobs", "held_ordering_keys")
+    MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_BY_CAUSE_FIELD_NUMBER: _ClassVar[int]
+    PACED_JOBS_FIELD_NUMBER: _ClassVar[int]
+    HELD_ORDERING_KEYS_FIELD_NUMBER: _ClassVar[int]
+    memory_bytes: int
+    memory_by_cause: _containers.RepeatedCompositeFieldContainer[MemoryUse]
+    paced_jobs: int
+    held_ordering_keys: int
+    def __init__(self, memory_bytes: _Optional[int] = ..., memory_by_cause: _Optional[_Iterable[_Union[MemoryUse, _Mapping]]] = ..., paced_jobs: _Optional[int] = ..., held_ordering_keys: _Optional[int] = ...) -> None: ...
+
+class MemoryUse(_message.Message):
+    __slots__ = ("cause", "bytes")
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    cause: str
+    bytes: int
+    def __init__(self, cause: _Optional[str] = ..., bytes: _Optional[int] = ...) -> None: ...
 
 class Quota(_message.Message):
     __slots__ = ("jobs_max", "bytes_max", "enqueue_rate", "schedules_max")

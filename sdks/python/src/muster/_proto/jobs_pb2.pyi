@@ -880,7 +880,7 @@ class Backlog(_message.Message):
     def __init__(self, before: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., at_least: bool = ...) -> None: ...
 
 class WaitReason(_message.Message):
-    __slots__ = ("not_due", "ordering", "no_worker", "paused", "limit", "no_slot", "unique_key", "parents", "event", "steps")
+    __slots__ = ("not_due", "ordering", "no_worker", "paused", "limit", "no_slot", "unique_key", "parents", "event", "steps", "memory", "backlog")
     NOT_DUE_FIELD_NUMBER: _ClassVar[int]
     ORDERING_FIELD_NUMBER: _ClassVar[int]
     NO_WORKER_FIELD_NUMBER: _ClassVar[int]
@@ -891,6 +891,8 @@ class WaitReason(_message.Message):
     PARENTS_FIELD_NUMBER: _ClassVar[int]
     EVENT_FIELD_NUMBER: _ClassVar[int]
     STEPS_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_FIELD_NUMBER: _ClassVar[int]
+    BACKLOG_FIELD_NUMBER: _ClassVar[int]
     not_due: NotDue
     ordering: OrderingWait
     no_worker: NoWorker
@@ -901,7 +903,17 @@ class WaitReason(_message.Message):
     parents: ParentsWait
     event: EventMissing
     steps: StepsWait
-    def __init__(self, not_due: _Optional[_Union[NotDue, _Mapping]] = ..., ordering: _Optional[_Union[OrderingWait, _Mapping]] = ..., no_worker: _Optional[_Union[NoWorker, _Mapping]] = ..., paused: _Optional[_Union[Paused, _Mapping]] = ..., limit: _Optional[_Union[LimitWait, _Mapping]] = ..., no_slot: _Optional[_Union[NoSlot, _Mapping]] = ..., unique_key: _Optional[_Union[UniqueKeyWait, _Mapping]] = ..., parents: _Optional[_Union[ParentsWait, _Mapping]] = ..., event: _Optional[_Union[EventMissing, _Mapping]] = ..., steps: _Optional[_Union[StepsWait, _Mapping]] = ...) -> None: ...
+    memory: MemoryWait
+    backlog: BacklogWait
+    def __init__(self, not_due: _Optional[_Union[NotDue, _Mapping]] = ..., ordering: _Optional[_Union[OrderingWait, _Mapping]] = ..., no_worker: _Optional[_Union[NoWorker, _Mapping]] = ..., paused: _Optional[_Union[Paused, _Mapping]] = ..., limit: _Optional[_Union[LimitWait, _Mapping]] = ..., no_slot: _Optional[_Union[NoSlot, _Mapping]] = ..., unique_key: _Optional[_Union[UniqueKeyWait, _Mapping]] = ..., parents: _Optional[_Union[ParentsWait, _Mapping]] = ..., event: _Optional[_Union[EventMissing, _Mapping]] = ..., steps: _Optional[_Union[StepsWait, _Mapping]] = ..., memory: _Optional[_Union[MemoryWait, _Mapping]] = ..., backlog: _Optional[_Union[BacklogWait, _Mapping]] = ...) -> None: ...
+
+class MemoryWait(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class BacklogWait(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
 
 class NotDue(_message.Message):
     __slots__ = ("at", "backoff")

@@ -261,3 +261,14 @@ fn counts_that_omit_cold_jobs_are_shown_as_lower_bounds() {
         assert_eq!(parts.map(|part| part["at_least"].as_bool().unwrap()), flags);
     }
 }
+
+#[test]
+fn shortage_has_a_remedy() {
+    for (reason, name) in [(WaitReason::Memory, "memory"), (WaitReason::Backlog, "backlog")] {
+        assert_eq!(reason_json(&reason, LowerBounds::default())["reason"], name);
+        let page = page(&explained(vec![reason]), None, LowerBounds::default(), at(225));
+        assert!(page.contains(&format!("\nwaiting for   {name}")), "{page}");
+        assert!(page.contains("\nremedy        check muster tenant show docs"), "{page}");
+        assert!(page.contains(&format!("raise {name}_limit")), "{page}");
+    }
+}

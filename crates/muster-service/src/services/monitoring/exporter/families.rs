@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use muster_core::{LaneLoad, Millis, Name, Timestamp};
 
 use super::counters::{BOUNDS, Buckets, Labels, Totals};
+use super::tenants::TenantSeries;
 use super::text::Exposition;
 
 /// The live job counts and the longest wait of one Prometheus series (tenant, queue and kind).
@@ -50,6 +51,9 @@ pub(super) struct Snapshot {
     /// The firing alerts, by tenant and rule.
     pub alerts: BTreeMap<[Name; 2], usize>,
     pub workers: Workers,
+    pub tenants: TenantSeries,
+    /// The time by which the earliest timer is overdue.
+    pub timer_lag: Millis,
 }
 
 fn seconds(millis: Millis) -> f64 {
@@ -66,6 +70,10 @@ impl Snapshot {
         let mut text = Exposition::default();
         self.write_depths(&mut text);
         self.write_counters(&mut text);
+        self.tenants.write(&mut text);
+        let help = "Time by which the earliest timer is overdue.";
+        text.family("muster_timer_lag_seconds", "gauge", help)
+            .sample(&[], seconds(self.timer_lag));
 
         text.family("muster_alerts_firing", "gauge", "Firing alerts of a built-in rule.");
         for ([tenant, rule], count) in &self.alerts {

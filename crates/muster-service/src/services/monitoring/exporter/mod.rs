@@ -5,6 +5,7 @@
 
 mod counters;
 mod families;
+mod tenants;
 mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -129,6 +130,7 @@ impl Api {
             .demands(&Selection::default(), lanes.clone(), TARGET_DEFAULT, 0, deadline)
             .await?;
         let firing = self.firing_rules().await;
+        let tenant_series = self.tenant_series(deadline).await?;
 
         let tenants = lanes.iter().map(|lane| lane.tenant);
         let tenants = tenants.chain(rows.iter().map(|(_, (tenant, ..), _)| *tenant));
@@ -199,7 +201,14 @@ impl Api {
                 .collect(),
             alerts,
             workers: self.raft().read(workers),
+            tenants: tenant_series,
+            timer_lag: self.timer_lag(),
         })
+    }
+
+    fn timer_lag(&self) -> Millis {
+        let first = self.raft().read(Core::first_timer);
+        first.map_or(0, |due| self.raft().clock().saturating_sub(due))
     }
 
     async fn tenant_names(&self, tenants: BTreeSet<TenantId>) -> BTreeMap<TenantId, Name> {
