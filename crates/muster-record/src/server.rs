@@ -353,6 +353,18 @@ pub enum Effect {
         /// Whether any of the child jobs asked to join a batch.
         names_batch: bool,
     },
+    /// A reported failure snoozed the job, because a full cluster had rejected its step. Precedes its `Reported`.
+    Starved {
+        /// The id of the job.
+        job: Id,
+        /// The fencing token of the report.
+        fence: u64,
+    },
+    /// After this entry, available jobs are waiting for memory or for room in the backlog.
+    Paced {
+        /// The tenant that owns the jobs.
+        tenant: Name,
+    },
     /// A job that was just accepted or replaced has a deadline.
     Deadline {
         /// The id of the job that has the deadline.

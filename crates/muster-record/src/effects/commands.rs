@@ -83,6 +83,7 @@ pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, comman
         ) => {
             for (report, reply) in results.iter().zip(replies) {
                 effects.extend(rejected_children(rows, report, *reply));
+                effects.extend(starved(rows, report, *reply));
                 effects.push(reported(report, *reply));
                 effects.extend(steps::suspension(report, *reply));
                 if let (AttemptOutcome::SucceededWith { children, .. }, ReportReply::Accepted(_)) =
@@ -338,10 +339,10 @@ fn rejected_children(rows: &Rows<'_>, report: &AttemptReport, reply: ReportReply
     else {
         return None;
     };
-    let how = match (state, rows.of(report.job)?.past.last().map(|attempt| attempt.end)) {
-        (JobState::Succeeded, _) => return None,
-        (JobState::Dead, _) => How::FailedForGood,
-        (_, Some(AttemptEnd::Snoozed)) => How::Snoozed,
+    let how = match state {
+        JobState::Succeeded => return None,
+        JobState::Dead => How::FailedForGood,
+        _ if was_snoozed(rows, report, state) => How::Snoozed,
         _ => How::Failed { retry_after_ms: 0 },
     };
     Some(Effect::ChildrenRejected {
@@ -350,6 +351,22 @@ fn rejected_children(rows: &Rows<'_>, report: &AttemptReport, reply: ReportReply
         how,
         names_batch: children.iter().any(|child| child.batch().is_some()),
     })
+}
+
+fn starved(rows: &Rows<'_>, report: &AttemptReport, reply: ReportReply) -> Option<Effect> {
+    let (AttemptOutcome::Failed { retryable: true, .. }, ReportReply::Accepted(state)) = (&report.outcome, reply)
+    else {
+        return None;
+    };
+    was_snoozed(rows, report, state).then(|| Effect::Starved {
+        job: report.job.into(),
+        fence: report.lease.fence(),
+    })
+}
+
+fn was_snoozed(rows: &Rows<'_>, report: &AttemptReport, state: JobState) -> bool {
+    rows.end_of(report.job, report.lease)
+        .map_or(state == JobState::Scheduled, |end| end == AttemptEnd::Snoozed)
 }
 
 fn reported(report: &AttemptReport, reply: ReportReply) -> Effect {

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use muster_core::{AttemptEnd, Core, DEBUG_KEY, Event, JobRow, JobState, Origin, TickOutcome, Ticked};
+use muster_core::{
+    AttemptEnd, Core, DEBUG_KEY, Event, Feature, JobRow, JobState, LeaseId, Origin, TickOutcome, Ticked,
+};
 
 use crate::{Effect, How, Id, StepRecord, batches_and_events, rollouts_and_alerts};
 
@@ -15,10 +17,9 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
         Event::Assigned(assignment) => granted(effects, assignment),
         Event::LeaseRevoked { job, lease, .. } => {
             // One command can end a lease in several ways, and only the stored attempt shows which.
-            let end = rows.of(*job).and_then(|row| {
-                let attempt = row.past.kept.iter().rfind(|attempt| attempt.lease == *lease)?;
-                Some(attempt.end)
-            });
+            let end = rows
+                .end_of(*job, *lease)
+                .or_else(|| inferred_end(&*rows.of(*job)?, *lease).filter(|_| core.has(Feature::Pacing)));
             let (job, fence) = ((*job).into(), lease.fence());
             let why = match (cause.why, end) {
                 _ if lease.index > cause.received => How::Preempted,
@@ -26,6 +27,7 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
                     effects.push(Effect::NotCharged { job });
                     How::Preempted
                 }
+                (How::TimedOut, Some(AttemptEnd::Snoozed)) => How::Snoozed,
                 (How::TimedOut, Some(AttemptEnd::GraceOver)) => How::Cancelled,
                 (How::TimedOut, Some(AttemptEnd::Crashed)) => {
                     effects.push(Effect::Silent { job });
@@ -158,6 +160,22 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
         Event::BatchChanged(changed) => effects.extend(batches_and_events::batch_changed(changed)),
         Event::Ticked(ticked) => ticked_effects(effects, core, ticked),
     }
+}
+
+/// Infers how a revoked attempt ended if the job has dropped its attempts. Returns `None` for a failure.
+///
+/// The row does not distinguish a first crash that follows a hand-back from a suspect that has not started.
+fn inferred_end(row: &JobRow, lease: LeaseId) -> Option<AttemptEnd> {
+    let returns = row.returned.as_ref()?.times;
+    let is_unconfirmed = row.suspect.is_some_and(|suspect| match suspect.confirmed {
+        Some(confirmed) => confirmed != lease,
+        None => row.crashes > 1 || returns > 1,
+    });
+    Some(match row.state {
+        state if is_unconfirmed && state != JobState::Retrying => AttemptEnd::WorkerLeft,
+        JobState::Scheduled => AttemptEnd::Snoozed,
+        _ => AttemptEnd::Crashed,
+    })
 }
 
 /// Records the outcome of one scheduled time of a schedule, and any job that it enqueued. Such a job is created by the

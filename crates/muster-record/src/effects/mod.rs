@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use muster_core::{
-    Applied, Assignment, AttemptOutcome, Command, Core, Event, JobId, JobRow, LeaseCommand, LogIndex, Precaution,
-    Priority, RequestId, SessionSpec, Step, StepSource, WorkflowCommand,
+    Applied, Assignment, AttemptEnd, AttemptOutcome, Command, Core, Event, JobId, JobRow, LeaseCommand, LeaseId,
+    LogIndex, Precaution, Priority, RequestId, SessionSpec, Step, StepSource, WorkflowCommand,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -120,8 +120,13 @@ pub fn effects(
         _ => None,
     });
     effects.extend(shown.collect::<Vec<_>>());
-    if counted {
-        for tenant in core.tenants() {
+    for tenant in core.tenants() {
+        if core.paced_jobs(tenant.id) > 0 {
+            effects.push(Effect::Paced {
+                tenant: tenant.name.clone(),
+            });
+        }
+        if counted {
             effects.push(Effect::Counted {
                 tenant: tenant.name.clone(),
                 live: counts(&tenant.live),
@@ -193,6 +198,13 @@ impl<'a> Rows<'a> {
     fn of(&self, job: JobId) -> Option<Arc<JobRow>> {
         let live = self.core.job(job).resolve().ok().flatten();
         live.or_else(|| self.ended.get(&job).copied().cloned())
+    }
+
+    /// Returns how an attempt ended, unless the job has dropped its attempts to save memory.
+    fn end_of(&self, job: JobId, lease: LeaseId) -> Option<AttemptEnd> {
+        let row = self.of(job)?;
+        let attempt = row.past.kept.iter().rfind(|attempt| attempt.lease == lease)?;
+        Some(attempt.end)
     }
 }
 

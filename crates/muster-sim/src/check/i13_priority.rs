@@ -1,7 +1,8 @@
 //! I13: among available jobs with the same routing and limits, the one with the smallest `available_at + level × aging`
 //! starts first, where `level` is its priority level. Ties go to the one accepted first. Checked at every start in the
 //! log. Jobs with an ordering key are excluded, because a redriven job can take a dead job's position. So are jobs that
-//! become available during a rollout, because canary and stable jobs wait for different workers.
+//! become available during a rollout, because canary and stable jobs wait for different workers. Jobs may also
+//! overtake each other while their tenant has deferred jobs.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -46,6 +47,8 @@ struct Groups {
     aging: HashMap<Name, u64, Fast>,
     /// The targets of the rollouts that are active at any point of the log entry being checked.
     rollouts: BTreeSet<RolloutTarget>,
+    /// For each tenant, the last log index after which it had deferred jobs.
+    paced: HashMap<Name, u64, Fast>,
 }
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
@@ -66,6 +69,9 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 }
                 Effect::Rollout(target, _) => {
                     active.remove(&**target);
+                }
+                Effect::Paced { tenant } if facts.header.limits_memory => {
+                    groups.paced.insert(tenant.clone(), *index);
                 }
                 _ => {}
             }
@@ -184,6 +190,9 @@ impl Groups {
     fn starts(&self, id: Id, (index, line): (u64, Line), findings: &mut Findings) {
         let Some(job) = self.jobs.get(&id) else { return };
         let group = &self.all[job.group_index];
+        if self.paced.get(&group.tenant).is_some_and(|last| index <= last + 1) {
+            return;
+        }
         let aging = self.aging.get(&group.tenant).copied().unwrap_or(AGING);
         let turn = |level: u64, (at, number): QueuePosition| (at.saturating_add(level.saturating_mul(aging)), number);
         let own = turn(job.priority.level(), job.place);

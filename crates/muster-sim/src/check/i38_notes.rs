@@ -1,5 +1,6 @@
 //! I38: an attempt's progress never decreases, the next attempt receives the latest checkpoint and all steps, and only
 //! the lease holder writes them. Checked against the log. Readers must see the progress of the version that they read.
+//! In a full cluster, a job may drop its progress when an attempt ends.
 
 use std::collections::HashMap;
 
@@ -17,6 +18,8 @@ struct Job {
     done: (u64, u64),
     /// Each log index at which the job's visible progress changed, with the new value.
     shown: Vec<(u64, u64)>,
+    /// The log indexes at which the job may have dropped its progress to save memory.
+    drops: Vec<u64>,
     /// The fencing token, report time and digest of the latest checkpoint that an attempt of the job saved.
     checkpoint: (u64, u64, u64),
     /// The digests of other checkpoints that the job's next attempt may receive, because a node that is short of memory
@@ -66,7 +69,8 @@ impl Job {
         let allowed = self.done.0..=self.done.1;
         self.done.0 = done;
         self.shown.push((index, done));
-        (!allowed.contains(&done)).then(|| format!("shows a progress of {done}, not of {allowed:?}"))
+        let was_dropped = done == 0 && self.drops.last() == Some(&index);
+        (!allowed.contains(&done) && !was_dropped).then(|| format!("shows a progress of {done}, not of {allowed:?}"))
     }
 
     fn store_step(&mut self, fence: u64, step: (u64, u64)) -> Option<String> {
@@ -104,7 +108,9 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     ..
                 }
                 | Effect::Revoked { job, .. } => {
-                    jobs.entry(job).or_default().held = None;
+                    let own = jobs.entry(job).or_default();
+                    own.held = None;
+                    own.drops.extend(facts.header.limits_memory.then_some(index));
                     continue;
                 }
                 Effect::Replaced { job, .. } => {
@@ -148,9 +154,11 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         let job = facts.id(read.job);
         let shown = jobs.get(&job).map_or(&[][..], |own| &own.shown);
         let until_then = &shown[..shown.partition_point(|(index, _)| *index <= version)];
-        let then = until_then.last().map_or(0, |(_, done)| *done);
+        let (since, then) = until_then.last().copied().unwrap_or_default();
+        let mut drops = jobs.get(&job).into_iter().flat_map(|own| &own.drops);
+        let was_dropped = done == 0 && drops.any(|index| (since..=version).contains(index));
         findings.count_checked(1);
-        if done != then {
+        if done != then && !was_dropped {
             findings.add_violation([facts.call(read.call).invoked.line], || {
                 format!("job {job} is read with a progress of {done} at version {version}, not of {then}")
             });

@@ -382,19 +382,24 @@ impl Facts {
         self.applied.push((line, applied));
     }
 
-    /// Replaces a worker's recorded report of success with the real outcome if the cluster rejected the attempt's child
-    /// jobs, because the worker is not notified of that. The checker for child jobs (I41) verifies the rejection.
+    /// Replaces a worker's recorded report with the real outcome if the cluster rejected the attempt's child jobs or
+    /// step, because the worker is not notified of that outcome. I41 verifies the rejection of child jobs.
     fn apply_rejection(&mut self, effect: &mut Effect) {
         match effect {
             Effect::ChildrenRejected { job, fence, how, .. } => {
                 self.rejected.insert((*job, *fence), *how);
-                let attempt = self
-                    .job(*job)
-                    .and_then(|job| self.attempt_of.get(&(*fence, job)).copied());
-                if let Some((_, reported)) = attempt.and_then(|at| self.attempts[at as usize].ended.as_mut()) {
-                    *reported = *how;
-                }
+                self.replace_outcome(*job, *fence, *how);
             }
+            Effect::Starved { job, fence } if self.header.limits_memory => {
+                self.starved.insert((*job, *fence));
+                self.replace_outcome(*job, *fence, How::Snoozed);
+            }
+            Effect::Reported {
+                job,
+                fence,
+                how: how @ How::Failed { .. },
+                ..
+            } if self.starved.contains(&(*job, *fence)) => *how = How::Snoozed,
             Effect::Reported {
                 job,
                 fence,
@@ -404,6 +409,15 @@ impl Facts {
                 *how = self.rejected.get(&(*job, *fence)).copied().unwrap_or(How::Succeeded);
             }
             _ => {}
+        }
+    }
+
+    fn replace_outcome(&mut self, job: Id, fence: u64, how: How) {
+        let attempt = self
+            .job(job)
+            .and_then(|job| self.attempt_of.get(&(fence, job)).copied());
+        if let Some((_, reported)) = attempt.and_then(|at| self.attempts[at as usize].ended.as_mut()) {
+            *reported = how;
         }
     }
 

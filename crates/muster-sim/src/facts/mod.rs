@@ -72,6 +72,8 @@ pub struct Facts {
     attempt_of: HashMap<(u64, u32), u32, Fast>,
     /// The actual outcomes of attempts whose children were rejected, by job and fencing token.
     rejected: HashMap<(Id, u64), How, Fast>,
+    /// The attempts whose failure did not count because the cluster was full, by job and fencing token.
+    starved: HashSet<(Id, u64), Fast>,
 }
 
 impl Facts {
@@ -106,6 +108,7 @@ impl Facts {
             open: HashMap::default(),
             attempt_of: HashMap::default(),
             rejected: HashMap::default(),
+            starved: HashSet::default(),
         }
     }
 

@@ -3,7 +3,6 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use muster_sim::workload::Action;
 use rand::rngs::StdRng;
 
 use super::Fault;
@@ -23,17 +22,13 @@ pub(crate) fn memory_limit(faults: &[Fault]) -> u64 {
     }
 }
 
-/// Enqueues large jobs until the nodes reach their memory limit, kills and restarts all nodes, and cancels the jobs.
+/// Fills one tenant's share of the memory, kills and restarts all nodes, and frees the memory.
 /// The fault took effect if the memory was full and all nodes returned.
 pub(super) async fn kill_full(injector: &Injector, rng: &mut StdRng) -> Effect {
     let (jobs, full) = load::fill_memory(&injector.world, FILL_TIMEOUT).await;
     let killed = kill(injector, &injector.net.ids(), 0, rng).await;
     let target = format!("{} with {} large jobs", killed.target, jobs.len());
-    load::perform(
-        &injector.world,
-        jobs.into_iter().map(|job| Action::Cancel(job, None)).collect(),
-    )
-    .await;
+    load::free_memory(&injector.world, &jobs).await;
     Effect {
         target,
         took_effect: full && killed.took_effect,

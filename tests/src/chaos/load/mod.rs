@@ -2,6 +2,7 @@
 
 mod calls;
 mod convert;
+mod memory;
 mod operator;
 mod producer;
 mod profile;
@@ -15,10 +16,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use muster_core::JobSpec;
-use muster_sim::workload::{Action, Target};
+use muster_sim::workload::Action;
 use tokio::task::JoinHandle;
 
 pub(crate) use convert::{child_job, id, new_job, now_ms};
+pub(crate) use memory::{fill_memory, free_memory};
 pub(crate) use producer::state;
 pub(crate) use profile::{CALM, PROFILE};
 pub(crate) use services::record_usage;
@@ -46,25 +48,6 @@ fn with_payload(mut spec: JobSpec, bytes: u64) -> JobSpec {
 
 fn bulk(bytes: u64) -> JobSpec {
     with_payload(Producer::plain(TENANTS[0].name, "bulk"), bytes)
-}
-
-/// Enqueues delayed jobs until the cluster is out of memory or `time` has passed. Returns the jobs, and whether the memory is full.
-pub(crate) async fn fill_memory(world: &Arc<World>, time: Duration) -> (Vec<Target>, bool) {
-    let mut producer = Producer::new(Arc::clone(world), 30_000);
-    let (mut jobs, start) = (Vec::new(), std::time::Instant::now());
-    while start.elapsed() < time {
-        let spec = with_payload(operator::probe(TENANTS[0].name), 1 << 20);
-        let job = Target {
-            tenant: spec.tenant.clone(),
-            id: spec.id,
-        };
-        match producer.perform(&Action::Enqueue(Box::new(spec))).await {
-            Ok(_) => jobs.push(job),
-            Err(error) if error.reason().is_some_and(|reason| reason.reason == "MEMORY_FULL") => return (jobs, true),
-            Err(_) => tokio::time::sleep(BULK_INTERVAL).await,
-        }
-    }
-    (jobs, false)
 }
 
 /// Makes the API calls for workload actions, and records them in the run's history. Returns whether all of them

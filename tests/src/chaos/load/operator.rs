@@ -96,7 +96,7 @@ impl Producer {
 
     /// Pauses or resumes a queue or kind, and records the call with a bound on its log index. Retries until the call
     /// succeeds, even after the run is over.
-    async fn set_paused(&mut self, tenant: &str, action: &Action, paused: bool) {
+    pub(super) async fn set_paused(&mut self, tenant: &str, action: &Action, paused: bool) {
         let mut bound = if paused { None } else { self.current_index(tenant).await };
         loop {
             let operation = action.operation();
