@@ -23,6 +23,7 @@ use crate::leader::PendingAlerts;
 use crate::options::ApiOptions;
 use crate::permits::Permits;
 use crate::services::alerts::Webhook;
+use crate::services::tenants::lifecycle::PurgeCounts;
 
 /// The maximum number of open streams on a node that each watch many jobs. Each stream adds work for every state
 /// change.
@@ -44,6 +45,7 @@ struct Shared {
     job_bytes: Permits,
     notes: Notes,
     pending_alerts: Mutex<PendingAlerts>,
+    purge_counts: PurgeCounts,
     stopping: CancellationToken,
 }
 
@@ -77,6 +79,7 @@ impl Api {
             options,
             notes,
             pending_alerts: Mutex::default(),
+            purge_counts: PurgeCounts::default(),
             stopping,
         }))
     }
@@ -118,6 +121,10 @@ impl Api {
     /// Returns the alerts that are waiting for their rule's minimum duration. An evaluation of the rules holds the lock.
     pub(crate) fn pending_alerts(&self) -> &Mutex<PendingAlerts> {
         &self.0.pending_alerts
+    }
+
+    pub(crate) fn purge_counts(&self) -> &PurgeCounts {
+        &self.0.purge_counts
     }
 
     pub(crate) fn watch_origins(&self) -> &[String] {

@@ -1,10 +1,12 @@
 //! Suspends, resumes and purges tenants.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use muster_core::{JobFilter, Name, PurgeReceipt, Reply, TenancyCommand, TenantId};
 use muster_proto::v1;
-use muster_raft::blocking;
+use muster_store::HistoryCursor;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::api::{Api, unexpected};
@@ -16,8 +18,23 @@ use crate::validate;
 
 /// How long one `PurgeTenant` call deletes data before it returns the remaining count.
 const PURGE_TIME_PER_CALL: Duration = Duration::from_secs(2);
-/// How long before its deadline a tenant purge stops counting finished jobs, so that the call can still complete.
+/// How long before its deadline a tenant purge pauses counting finished jobs, so that the call can still complete.
 const DEADLINE_RESERVE: Duration = Duration::from_secs(2);
+/// The maximum number of finished jobs that a purge reads at once to count them.
+const COUNT_PAGE: usize = 1_000;
+/// How long a paused count remains valid. Jobs expire from the history in the meantime.
+const COUNT_LIFETIME: Duration = Duration::from_secs(45);
+
+/// The incomplete counts of finished jobs, which the next `PurgeTenant` call on this node continues. The key includes the
+/// number of jobs that the tenant has accepted, so that a count restarts if the tenant was resumed and used.
+#[derive(Default)]
+pub(crate) struct PurgeCounts(Mutex<HashMap<(TenantId, u64), PartialCount>>);
+
+struct PartialCount {
+    jobs: u64,
+    cursor: HistoryCursor,
+    at: Instant,
+}
 
 impl Api {
     pub(crate) async fn suspend_tenant(
@@ -82,8 +99,10 @@ impl Api {
             }
         }
         self.linearize(deadline).await?;
-        let id = self.tenant_id(&name, deadline).await?;
-        let ended_jobs = self.count_ended(id, deadline).await?;
+        let Some(ended_jobs) = self.count_ended(&name, deadline).await? else {
+            // A caller may treat 0 as the end of the purge.
+            return Ok(part(1));
+        };
         let remove = TenancyCommand::Remove { name, ended_jobs };
         match self.propose_once(caller.request, remove.into(), deadline).await? {
             Reply::Purged(receipt) => self.purge_response(&receipt, deadline).await,
@@ -102,24 +121,29 @@ impl Api {
         }
     }
 
-    /// Counts a tenant's finished jobs. The count is incomplete if time runs out.
-    async fn count_ended(&self, tenant: TenantId, deadline: Instant) -> Result<u64, Error> {
-        let (mut count, mut cursor) = (0, None);
-        while Instant::now() + DEADLINE_RESERVE < deadline {
-            let store = self.history().clone();
-            let filter = JobFilter::default();
-            let part = blocking(move || store.history_list(tenant, &filter, cursor, HISTORY_BUDGET, HISTORY_BUDGET));
-            let part = part
-                .await
-                .map_err(|error| Error::Internal(format!("reading the history: {error}")))?;
-            let (jobs, next) = part?;
-            count += jobs.len() as u64;
-            if next.is_none() {
-                break;
+    /// Counts a tenant's finished jobs. Returns `None` if another call must continue the count.
+    async fn count_ended(&self, name: &Name, deadline: Instant) -> Result<Option<u64>, Error> {
+        let view = self.tenant(name, deadline).await?;
+        let (tenant, counts) = (view.id, &self.purge_counts().0);
+        let key = (tenant, view.totals.enqueued);
+        counts.lock().retain(|_, count| count.at.elapsed() < COUNT_LIFETIME);
+        let (mut jobs, mut from) = counts
+            .lock()
+            .get(&key)
+            .map_or((0, None), |count| (count.jobs, Some(count.cursor)));
+        loop {
+            let page = self.read_history(deadline, move |store| {
+                store.history_list(tenant, &JobFilter::default(), from, COUNT_PAGE, HISTORY_BUDGET)
+            });
+            let (found, next) = page.await?;
+            (jobs, from) = (jobs + found.len() as u64, next);
+            let Some(cursor) = next else { return Ok(Some(jobs)) };
+            let at = Instant::now();
+            counts.lock().insert(key, PartialCount { jobs, cursor, at });
+            if at + DEADLINE_RESERVE >= deadline {
+                return Ok(None);
             }
-            cursor = next;
         }
-        Ok(count)
     }
 
     /// Builds the response for a completed tenant purge, including its audit record.
