@@ -13,8 +13,8 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use muster_client::{
-    Backoff, Client, Context, Enqueue, Job, JobError, JobId, Keyring, OnConflict, OrderingPolicy, Priority, RawJob,
-    RawPayload, StopReason, UniqueUntil, WaitFor, Worker,
+    Backoff, Client, Context, Enqueue, Job, JobError, JobId, Keyring, NewJob, OnConflict, OrderingPolicy, Priority,
+    RawJob, RawPayload, StopReason, UniqueUntil, WaitFor, Worker,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -116,6 +116,7 @@ async fn handle(payload: RawPayload, context: Context) -> Result<Bytes, JobError
             "progress" => context.progress(number, 0, "", ""),
             "log" => context.log(text),
             "checkpoint" => context.checkpoint(value.to_string())?,
+            "extend" => context.extend_batch([NewJob::typed(&Noop {}, Enqueue::new())?]).await?,
             "child" => context.enqueue_on_success(&Noop {})?,
             "step" => {
                 let run = || {

@@ -1,7 +1,7 @@
 """The ways in which the scripted node can fail a request."""
 
 import enum
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, NoReturn, TypeAlias
 
 import grpc
@@ -29,9 +29,10 @@ class Rejection(Exception):
     reason: str
     retry_after: int | None = None
     message: str = ""
+    facts: dict[str, str] = field(default_factory=dict)
 
     def _details(self) -> list[Any]:
-        details: list[Any] = [error_details_pb2.ErrorInfo(domain="muster", reason=self.reason)]
+        details: list[Any] = [error_details_pb2.ErrorInfo(domain="muster", reason=self.reason, metadata=self.facts)]
         if self.retry_after is not None:
             details.append(error_details_pb2.RetryInfo(retry_delay=Duration(seconds=self.retry_after)))
         return details

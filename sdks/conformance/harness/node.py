@@ -10,7 +10,7 @@ import grpc
 from google.protobuf.json_format import MessageToDict, Parse
 from google.protobuf.message import Message
 
-from muster._proto import admin_pb2, jobs_pb2
+from muster._proto import admin_pb2, batches_pb2, jobs_pb2
 from muster._proto import workers_pb2 as pb
 from muster_harness import TIMEOUT, eventually
 
@@ -57,8 +57,9 @@ class Node(grpc.GenericRpcHandler):
         self.confirmation = pb.ConfirmStartResponse()
         #: The steps that `OpenSteps` reports as complete. Every other wait that it opens is pending.
         self.completed_steps: list[jobs_pb2.StepRecord] = []
-        self._methods = [Method(self._lose) for _ in range(6)]
-        self.get_status, self.hello, self.enqueue, self.keep_step, self.open_steps, self.confirm_start = self._methods
+        self._methods = [Method(self._lose) for _ in range(7)]
+        self.get_status, self.hello, self.enqueue, self.extend_batch = self._methods[:4]
+        self.keep_step, self.open_steps, self.confirm_start = self._methods[4:]
         self.sessions: list[Session] = []
         self._returned = 0
         self._closed = threading.Event()
@@ -66,6 +67,7 @@ class Node(grpc.GenericRpcHandler):
             "/muster.v1.ClusterService/GetStatus": (admin_pb2.GetStatusRequest, self._get_status),
             "/muster.v1.JobService/Enqueue": (jobs_pb2.EnqueueRequest, self._enqueue),
             "/muster.v1.JobService/EnqueueMany": (jobs_pb2.EnqueueManyRequest, self._enqueue_many),
+            "/muster.v1.BatchService/ExtendBatch": (batches_pb2.ExtendBatchRequest, self._extend_batch),
             "/muster.v1.WorkerService/KeepStep": (pb.KeepStepRequest, self._keep_step),
             "/muster.v1.WorkerService/OpenSteps": (pb.OpenStepsRequest, self._open_steps),
             "/muster.v1.WorkerService/ConfirmStart": (pb.ConfirmStartRequest, self._confirm_start),
@@ -109,6 +111,10 @@ class Node(grpc.GenericRpcHandler):
     def _get_status(self, request: admin_pb2.GetStatusRequest) -> Message:
         self.get_status.receive(request)
         return self.status
+
+    def _extend_batch(self, request: batches_pb2.ExtendBatchRequest) -> Message:
+        self.extend_batch.receive(request)
+        return batches_pb2.ExtendBatchResponse()
 
     def _keep_step(self, request: pb.KeepStepRequest) -> Message:
         self.keep_step.receive(request)

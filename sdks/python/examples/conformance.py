@@ -66,6 +66,8 @@ def follow(job: muster.Context, instructions: list[dict[str, Any]]) -> object:
                 job.checkpoint(value)
             case "child":
                 noop.on_success()
+            case "extend":
+                job.extend_batch([noop.prepare()])
             case "step":
                 step(job, value)
             case "return":

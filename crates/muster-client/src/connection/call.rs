@@ -48,6 +48,14 @@ pub(crate) enum WhenFull {
     Fail,
 }
 
+/// Returns true if the tenant's quota, its backlog or the cluster's memory is full.
+pub(crate) fn is_full(reason: &Reason) -> bool {
+    matches!(
+        reason.reason.as_str(),
+        "QUOTA_EXCEEDED" | "MEMORY_FULL" | "BACKLOG_FULL"
+    )
+}
+
 /// The caller's identity and the timeout that are attached to each request.
 #[derive(Clone, Debug)]
 pub(crate) struct Envelope {
@@ -161,13 +169,7 @@ where
                 return Err(final_error(reason, maybe_done));
             }
             Attempt::Foreign(reason) => return Err(Error::Unknown(Box::new(reason))),
-            Attempt::Retry(reason)
-                if when_full == WhenFull::Fail
-                    && matches!(
-                        reason.reason.as_str(),
-                        "QUOTA_EXCEEDED" | "MEMORY_FULL" | "BACKLOG_FULL"
-                    ) =>
-            {
+            Attempt::Retry(reason) if when_full == WhenFull::Fail && is_full(&reason) => {
                 return Err(final_error(reason, maybe_done));
             }
             Attempt::Retry(reason) => {

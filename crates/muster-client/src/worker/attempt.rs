@@ -200,7 +200,7 @@ pub(super) async fn run(
         } else {
             running.await
         };
-        result.map_err(|error| error.after_step_calls(waits.calls()))
+        result.map_err(|error| context.snooze_if_batch_rejected(error).after_step_calls(waits.calls()))
     };
     spans::process(context, catch_panic(context, counters, run)).await
 }

@@ -1,13 +1,16 @@
 //! Enqueueing jobs from within a handler.
 
+use std::time::Duration;
+
 use muster_proto::v1;
 use muster_proto::v1::batch_service_client::BatchServiceClient;
 
+use super::capacity::capacity_delay;
 use super::context::Context;
 use super::failure::JobError;
 use crate::connection::rpc::rpc;
 use crate::encryption::codec::Codec;
-use crate::error::{Error, Result};
+use crate::error::{Error, Reason, Result};
 use crate::jobs::definition::Job;
 use crate::jobs::new_job::NewJob;
 use crate::jobs::options::Enqueue;
@@ -16,12 +19,15 @@ use crate::jobs::options::Enqueue;
 /// fit into a message.
 const CHILDREN_MAX: usize = 10_000;
 const BYTES_MAX: usize = 16 << 20;
+const SNOOZE_MIN: Duration = Duration::from_secs(1);
 
 /// The child jobs that are enqueued if an attempt succeeds.
 #[derive(Debug, Default)]
 pub(super) struct Children {
     pub(super) jobs: Vec<v1::JobSpec>,
     bytes: usize,
+    /// The latest rejection of [`Context::extend_batch`] for a temporary lack of capacity.
+    batch_rejection: Option<Box<Reason>>,
 }
 
 impl Children {
@@ -83,6 +89,8 @@ impl Context {
     ///
     /// The jobs are enqueued immediately and remain if this attempt later fails, so give them IDs or idempotency keys
     /// that the next attempt will reuse.
+    ///
+    /// If a quota, the backlog or the memory stays full and the handler propagates the error, the job is snoozed.
     pub async fn extend_batch(&self, jobs: impl IntoIterator<Item = NewJob>) -> Result<()> {
         let client = self.steps().client().with_tenant(self.tenant())?;
         let mut jobs: Vec<_> = jobs.into_iter().map(|job| job.spec).collect();
@@ -98,9 +106,27 @@ impl Context {
             fence: self.fence(),
             jobs,
         };
-        let sent = client.call(rpc!(BatchServiceClient::extend_batch), message);
-        let result = sent.await.map(drop);
+        let call = || client.call_unless_full(rpc!(BatchServiceClient::extend_batch), message.clone());
+        let result = Box::pin(self.call_with_capacity(call)).await;
         sending.record(&result);
+        if let Err(error) = &result
+            && capacity_delay(error).is_some()
+        {
+            self.children().lock().batch_rejection = error.reason().cloned().map(Box::new);
+        }
         result
+    }
+
+    /// Converts a propagated rejection of [`Self::extend_batch`] into a snooze.
+    pub(super) fn snooze_if_batch_rejected(&self, error: JobError) -> JobError {
+        match &self.children().lock().batch_rejection {
+            // Wrappers such as `anyhow` hide the error's type, but preserve its text.
+            Some(reason) if error.is_propagated() && error.message().contains(&reason.reason) => {
+                JobError::snooze(reason.retry_after.unwrap_or_default().max(SNOOZE_MIN))
+                    .with_class(error.class())
+                    .with_message(error.message())
+            }
+            _ => error,
+        }
     }
 }

@@ -195,6 +195,11 @@ impl JobError {
         })
     }
 
+    /// Returns true for an ordinary error, as opposed to an outcome that the handler chose.
+    pub(super) fn is_propagated(&self) -> bool {
+        self.disposition == Disposition::Retry(None) && self.class != "Retry"
+    }
+
     /// Sets the error class, which is used to group dead jobs. It is truncated to 128 bytes.
     pub fn with_class(mut self, class: impl Into<String>) -> Self {
         self.class = class.into();

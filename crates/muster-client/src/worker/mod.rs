@@ -19,6 +19,7 @@
 
 mod attempt;
 mod builder;
+mod capacity;
 mod children;
 mod closing;
 mod context;

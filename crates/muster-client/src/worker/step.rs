@@ -218,7 +218,7 @@ impl Context {
         let value = match result {
             Ok(value) => value,
             Err(error) if record_errors && self.stop_reason().is_none() => {
-                return Err(self.store_error(name, error).await);
+                return Err(self.store_error(name, self.snooze_if_batch_rejected(error)).await);
             }
             Err(error) => return Err(error),
         };
@@ -266,8 +266,8 @@ impl Context {
         };
         let failed = |error: Error| not_kept(name, has_error, &error);
         let client = self.steps().client.with_tenant(self.tenant()).map_err(failed)?;
-        let sent = client.call(rpc!(WorkerServiceClient::keep_step), message);
-        sent.await.map(drop).map_err(failed)
+        let call = || client.call_unless_full(rpc!(WorkerServiceClient::keep_step), message.clone());
+        Box::pin(self.call_with_capacity(call)).await.map_err(failed)
     }
 }
 

@@ -16,16 +16,17 @@ from typing import Any, Literal, Protocol, TypeAlias, TypeVar, cast, overload
 
 from . import _json, _producer, _roundtrip, _tracing, _unset
 from . import _values as check
+from ._capacity import call_with_capacity, capacity_delay
 from ._checkpoints import CheckpointGuard
 from ._codec import Codec
 from ._connection import Connection
-from ._errors import DecryptionError, InvalidArgument, MusterError
+from ._errors import ClusterError, DecryptionError, InvalidArgument, MusterError
 from ._handles import JobHandle
 from ._info import Event, Parent, error_info, job_state
 from ._notes import Notes
 from ._ops import Op, arun, awaitable, blocking, run
 from ._options import REPLAY_KEY, NewJob, forbid, is_debug
-from ._outcomes import CheckpointTooLarge, ChildRefused, Stopped
+from ._outcomes import SNOOZE_DELAY, CheckpointTooLarge, ChildRefused, Stopped
 from ._proto import batches_pb2, jobs_pb2, workers_pb2
 from ._steps import Steps
 from ._values import Duration
@@ -364,7 +365,11 @@ class Context(Waits):
         with _tracing.send(specs):
             request = batches_pb2.ExtendBatchRequest(job_id=self.id, fence=self.fence, jobs=specs)
             _producer.check_size("jobs", len(specs), request.ByteSize())
-            response = yield from self._connection.call(request, batches_pb2.ExtendBatchResponse, self.tenant)
+            try:
+                response = yield from call_with_capacity(self, request, batches_pb2.ExtendBatchResponse)
+            except ClusterError as error:
+                setattr(error, SNOOZE_DELAY, capacity_delay(error))
+                raise
         return [JobHandle(self._connection, job.id, job.existed, self.tenant) for job in response.jobs]
 
     extend_batch, aextend_batch = blocking(_extend_batch), awaitable(_extend_batch)

@@ -27,6 +27,7 @@ from ._outcomes import (
     Suspended,
     Throttled,
     exception_error,
+    implied_snooze,
     unwrap,
 )
 from ._proto import workers_pb2 as pb
@@ -139,8 +140,9 @@ def failure_report(context: Context, exception: BaseException) -> pb.AttemptRepo
         return steps.suspension.report
     error = exception_error(exception, context._codec)
     report = pb.AttemptReport(job_id=context.id, fence=context.fence)
-    if isinstance(exception, Snooze):
-        report.snoozed.CopyFrom(pb.Snoozed(delay=check.duration("after", exception.after), error=error))
+    snooze = exception.after if isinstance(exception, Snooze) else implied_snooze(exception)
+    if snooze is not None:
+        report.snoozed.CopyFrom(pb.Snoozed(delay=check.duration("after", snooze), error=error))
     elif isinstance(exception, Throttled):
         key = exception.key if exception.key in context.limit_keys else ""
         after = check.duration("after", exception.after)

@@ -11,6 +11,9 @@ from ._values import MONTH, Duration, seconds, truncate
 
 #: The attribute of an exception that replaces the name of its type as the error class.
 ERROR_CLASS = "_muster_error_class"
+#: The attribute of an exception that snoozes the job for this many seconds if it escapes the handler.
+SNOOZE_DELAY = "_muster_snooze_delay"
+_CAUSES_MAX = 10
 
 
 class Permanent(Exception):
@@ -93,6 +96,22 @@ def unwrap(exception: BaseException) -> BaseException:
     while type(only).__name__ == "ExceptionGroup" and len(members := getattr(only, "exceptions", [])) == 1:
         only = members[0]
     return only if isinstance(only, Permanent | Retry | Snooze | Throttled) else exception
+
+
+def implied_snooze(exception: BaseException | None, depth: int = 0) -> float | None:
+    """Returns the `SNOOZE_DELAY` of an exception, its cause or all its members, unless it chooses its own outcome."""
+    if exception is None or depth > _CAUSES_MAX or isinstance(exception, Permanent | Retry | Snooze | Throttled):
+        return None
+    if (delay := vars(exception).get(SNOOZE_DELAY)) is not None:
+        return _delay(max(delay, 1))
+    is_group = type(exception).__name__ == "ExceptionGroup"
+    causes = getattr(exception, "exceptions", ()) if is_group else (exception.__cause__,)
+    return min((implied_snooze(cause, depth + 1) or 0 for cause in causes), default=0) or None
+
+
+def is_postponement(exception: BaseException) -> bool:
+    """Returns whether the exception delays the job without using an attempt."""
+    return isinstance(unwrap(exception), Snooze | Throttled) or implied_snooze(exception) is not None
 
 
 def job_error(error_class: str, message: str) -> jobs_pb2.JobError:

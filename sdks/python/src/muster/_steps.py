@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from . import _json, _roundtrip, _tracing
 from . import _values as check
+from ._capacity import FULL, call_with_capacity
 from ._compensation import Failure
 from ._errors import NEEDS_DURABLE_FUNCTIONS, ClusterError, InvalidArgument, NotDone, lacks_feature
 from ._info import error_info, job_state, step_type
@@ -18,13 +19,12 @@ from ._ops import Op
 from ._outcomes import (
     ChildFailed,
     Retry,
-    Snooze,
     StepFailed,
     StepMismatch,
     StepNotKept,
     StepUnreadable,
-    Throttled,
     exception_error,
+    is_postponement,
     job_error,
     unwrap,
 )
@@ -38,8 +38,6 @@ if TYPE_CHECKING:
 
 # Release 0.3 ignores the error of a step and would store a success. It rejects this result, which 0.4 ignores.
 _REJECTED_RESULT_BYTES = (64 << 10) + 1
-# Retrying these would hold a slot that the jobs which fill the quota may need.
-_FULL = ("QUOTA_EXCEEDED", "MEMORY_FULL", "BACKLOG_FULL")
 
 #: The attempt and name of each step whose function is running in this thread or task, outermost first.
 _FUNCTIONS: contextvars.ContextVar[tuple[tuple[Steps, str], ...]] = contextvars.ContextVar("muster_steps", default=())
@@ -153,7 +151,7 @@ class Steps:
         return guard.suspension_error() if guard else None
 
     def is_recordable(self, error: Exception) -> bool:
-        return not self._context.stop_reason and not isinstance(unwrap(error), Retry | Snooze | Throttled)
+        return not self._context.stop_reason and not isinstance(unwrap(error), Retry) and not is_postponement(error)
 
     def keep_result(self, name: str, result: object, type: Any) -> Op[None]:
         context = self._context
@@ -178,7 +176,7 @@ class Steps:
             job_id=context.id, fence=context.fence, step={"name": name, "result": result}, error=failure
         )
         try:
-            yield from context._connection.call(request, workers_pb2.KeepStepResponse, context.tenant)
+            yield from call_with_capacity(context, request, workers_pb2.KeepStepResponse)
         except NotDone as error:
             if failure and (lacks_feature(error) or str(len(result)) in error.message):
                 raise NotDone(NEEDS_DURABLE_FUNCTIONS, error.code, error.reason) from None
@@ -247,8 +245,9 @@ class Steps:
                 job_id=context.id, fence=context.fence, steps=steps, after_position=self._position
             )
             deadline = time.monotonic() + connection.config.timeout
+            # Waiting for capacity would hold a slot that the jobs which fill the quota may need.
             response, _ = yield from connection.call_until(
-                deadline, request, workers_pb2.OpenStepsResponse, context.tenant, final=_FULL
+                deadline, request, workers_pb2.OpenStepsResponse, context.tenant, final=FULL
             )
             self._merge(response.steps)
 

@@ -45,6 +45,9 @@ async function follow(job: JobContext, instructions: Instruction[]): Promise<unk
       case "checkpoint":
         job.checkpoint(value);
         break;
+      case "extend":
+        await job.extendBatch([noop.with({})]);
+        break;
       case "child":
         job.onSuccess(noop, {});
         break;

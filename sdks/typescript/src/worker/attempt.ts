@@ -5,7 +5,7 @@ import type { AnyJob, EnqueueOptions, JobRequest } from "../client/job.js";
 import type { Scope } from "../client/scope.js";
 import * as check from "../core/check.js";
 import { eventOwner, fromPayload } from "../core/codec.js";
-import { DecryptionError, InvalidArgumentError } from "../core/errors.js";
+import { DecryptionError, InvalidArgumentError, RequestError } from "../core/errors.js";
 import { decodeJson, decodeJsonOrBytes, validate } from "../core/json.js";
 import { isDebug, replayOf } from "../core/metadata.js";
 import { truncate } from "../core/text.js";
@@ -13,11 +13,12 @@ import { now } from "../core/time.js";
 import { traceProcess, traceSend } from "../core/tracing.js";
 import { BatchService } from "../gen/muster/v1/batches_pb.js";
 import { JobState as WireState } from "../gen/muster/v1/jobs_pb.js";
+import { callWithCapacity, capacityDelay } from "./capacity.js";
 import { Children } from "./children.js";
 import type { Handler, JobContext, Middleware, ParentResult } from "./context.js";
 import { Layers } from "./layers.js";
 import type { Note, Outcome, StopReason } from "./messages.js";
-import { failureOutcome, JobStopped, Permanent, Retry, sealFailure, workerError } from "./outcome.js";
+import { failureOutcome, JobStopped, Permanent, Retry, sealFailure, snoozeIfUncaught, workerError } from "./outcome.js";
 import { payloadOf, type StartedJob } from "./start.js";
 import type { DurableCalls, ReceivedEvent, StepOptions } from "./steps/api.js";
 import { CheckpointGuard } from "./steps/checkpoints.js";
@@ -390,6 +391,8 @@ export class Attempt<State> implements JobContext<State> {
       isStopped: () => this.stopped,
       stopSignal: () => this.signal,
       timeLeft: this.timeLeft,
+      heartbeat: this.heartbeat,
+      warn: (message) => this.#host.warn(message),
       isGrouped: () => this.grouped,
       checkpointGuard: () => this.#checkpointGuard,
       ended: ({ error }) => this.#layers.release(error),
@@ -412,9 +415,13 @@ export class Attempt<State> implements JobContext<State> {
     const jobs = await buildAll(this.#scope, requests, CALL_JOBS_MAX);
     if (jobs.length === 0) return;
     const request = { jobId: this.id, fence: String(this.fence), jobs };
-    await traceSend(jobs, () => this.#scope.call(BatchService.method.extendBatch, request), {
-      request,
-      inherited: this.metadata,
-    });
+    const send = (): Promise<void> =>
+      callWithCapacity(this.#useSteps().owner, BatchService.method.extendBatch, request);
+    try {
+      await traceSend(jobs, send, { request, inherited: this.metadata });
+    } catch (error) {
+      if (error instanceof RequestError) snoozeIfUncaught(error, capacityDelay(error));
+      throw error;
+    }
   }
 }

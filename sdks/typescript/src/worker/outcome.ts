@@ -8,6 +8,7 @@ import type { Codec } from "../core/codec.js";
 import { messageOf } from "../core/errors.js";
 import type { Owner } from "../core/keyring.js";
 import { truncate } from "../core/text.js";
+import { SECOND } from "../core/time.js";
 import type { Outcome, StopReason } from "./messages.js";
 
 const CLASS_BYTES_MAX = 128;
@@ -87,9 +88,24 @@ function isError(value: unknown): value is Error {
   return value instanceof Error || types.isNativeError(value);
 }
 
+const snoozeDelays = new WeakMap<Error, number>();
+
+/** Makes the error snooze the job if it escapes the handler. Does nothing without a delay. */
+export function snoozeIfUncaught(error: Error, delay: number | undefined): void {
+  if (delay !== undefined) snoozeDelays.set(error, wait("delay", Math.max(delay, SECOND)));
+}
+
+/** The delay for which an error or its cause snoozes the job, unless the error chooses another outcome. */
+function snoozeDelay(thrown: unknown): number | undefined {
+  if (thrown instanceof Snooze) return thrown.after;
+  const errors = withCauses(thrown, CAUSES_MAX);
+  if (errors.some((error) => [Permanent, Retry, Throttled].some((type) => error instanceof type))) return undefined;
+  return errors.map((error) => snoozeDelays.get(error)).find((delay) => delay !== undefined);
+}
+
 /** Whether the error controls the job instead of reporting a failure. */
 export function isControlFlow(thrown: unknown): boolean {
-  return thrown instanceof Snooze || thrown instanceof Throttled || thrown instanceof JobStopped;
+  return snoozeDelay(thrown) !== undefined || thrown instanceof Throttled || thrown instanceof JobStopped;
 }
 
 /** An error and the errors that it wraps, up to `max` in total. */
@@ -147,7 +163,8 @@ export function failureOutcome(
   failedSteps?: string[],
 ): Outcome {
   const error = sealFailure(describe(thrown), codec, job);
-  if (thrown instanceof Snooze) return { type: "snoozed", error, after: thrown.after };
+  const after = snoozeDelay(thrown);
+  if (after !== undefined) return { type: "snoozed", error, after };
   if (thrown instanceof Throttled) {
     return { type: "throttled", error, after: thrown.after, key: job.limitKeys.includes(thrown.key) ? thrown.key : "" };
   }

@@ -20,7 +20,7 @@ from .._context import Context, StopReason
 from .._execute import aexecute, execute, failure_report, success_report
 from .._handler import Handler
 from .._notes import Notes
-from .._outcomes import Snooze, Stopped, Suspended, Throttled, unwrap
+from .._outcomes import Stopped, Suspended, is_postponement
 from .._proto import workers_pb2 as pb
 from .board import BEAT_SECONDS, Board
 from .executor import AttemptExecutor
@@ -273,7 +273,7 @@ class Runner:
             exit_forked_child(error)
         if isinstance(error, _Withdrawn):
             return pb.AttemptReport(job_id=context.id, fence=context.fence, preempted={})
-        if not context.stop_reason and not isinstance(unwrap(error), Snooze | Throttled | Suspended):
+        if not context.stop_reason and not isinstance(error, Suspended) and not is_postponement(error):
             attempt = f"attempt {context.attempt} of {context.max_attempts}"
             # Logging raises an exception if a handler has closed standard error.
             with contextlib.suppress(Exception):

@@ -20,7 +20,7 @@ from django.utils.json import normalize_json
 from .._app import App
 from .._context import Context
 from .._execute import encode_result
-from .._outcomes import ERROR_CLASS, Permanent, Snooze, Stopped, Suspended, Throttled
+from .._outcomes import ERROR_CLASS, Permanent, Stopped, Suspended, is_postponement
 from ._backend import VERSION, Backend, update
 
 #: The environment variables that pass the command's options to the handler processes.
@@ -83,10 +83,10 @@ def _run(result: TaskResult, job: Context) -> Any:
             value = normalize_json(result.task.call(*context, *result.args, **result.kwargs))
         finally:
             job._raise_if_suspended()
-    except (Snooze, Throttled, Stopped, Suspended):
+    except (Stopped, Suspended):
         raise
     except BaseException as error:
-        if job.attempt >= job.max_attempts or isinstance(error, Permanent):
+        if (job.attempt >= job.max_attempts and not is_postponement(error)) or isinstance(error, Permanent):
             _fail(result, job, error)
         raise
     try:

@@ -15,6 +15,9 @@ export interface StepOwner extends Pick<BranchesOwner, "ended" | "calledLate"> {
   stopSignal(): AbortSignal;
   /** Milliseconds until the attempt times out. */
   timeLeft(): number;
+  heartbeat(): void;
+  /** Writes to the worker's own log. */
+  warn(message: string): void;
   /** Whether a group handler runs the job. */
   isGrouped(): boolean;
   /** Undefined until the handler calls `resume`. */

@@ -9,7 +9,8 @@ import { toBase64 } from "../../core/text.js";
 import { SECOND } from "../../core/time.js";
 import type { StepRecordJson } from "../../gen/muster/v1/jobs_pb.js";
 import { type KeepStepRequestJson, WorkerService } from "../../gen/muster/v1/workers_pb.js";
-import { describe, isControlFlow, type JobStopped, Permanent, sealFailure, workerError } from "../outcome.js";
+import { callWithCapacity } from "../capacity.js";
+import { describe, isControlFlow, JobStopped, Permanent, sealFailure, workerError } from "../outcome.js";
 import { encodeValue, sealValue, STEP_LIMIT } from "../values.js";
 import type { StepOptions } from "./api.js";
 import { Branches } from "./branches.js";
@@ -208,12 +209,13 @@ export class Steps {
     result: Uint8Array,
     error?: KeepStepRequestJson["error"],
   ): Promise<void> {
-    const { job, scope } = this.owner;
+    const { job } = this.owner;
     const request = { jobId: job.id, fence: String(job.fence), step: { name, result: toBase64(result) }, error };
     try {
-      await scope.call(WorkerService.method.keepStep, request);
+      await callWithCapacity(this.owner, WorkerService.method.keepStep, request);
       this.#followUpStep ??= followUpStep;
     } catch (cause) {
+      if (cause instanceof JobStopped) throw cause;
       throw rejected(`Step "${name}" could not be stored`, cause, error !== undefined && cannotRecordErrors(cause));
     }
   }

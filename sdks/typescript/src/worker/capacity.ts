@@ -1,0 +1,57 @@
+// Retries the calls of a handler while a quota, the backlog, the memory or the disks are full.
+
+import type { DescMethod } from "@bufbuild/protobuf";
+import { OutcomeUnknownError, RequestError } from "../core/errors.js";
+import { backoff, now, pause, SECOND } from "../core/time.js";
+import type { Request } from "../net/backend.js";
+import type { StepOwner } from "./steps/owner.js";
+
+/** A quarter of the shortest heartbeat timeout. */
+const HEARTBEAT_INTERVAL = SECOND / 4;
+/** The time that the worker needs to report an outcome before the attempt times out. */
+const REPORT_TIME = SECOND;
+
+/** The retry delay, if the cluster temporarily lacks capacity for the call. */
+export function capacityDelay({ code, reason, retryAfter }: RequestError): number | undefined {
+  return code === "resource_exhausted" && reason !== "OVERLOADED" ? retryAfter : undefined;
+}
+
+/** Retries until the call's deadline, or for the rest of the attempt if the cluster marks rejections as `paced`. */
+export async function callWithCapacity<M extends DescMethod>(
+  owner: StepOwner,
+  method: M,
+  request: Request<M>,
+): Promise<void> {
+  const timeout = owner.scope.backend.settings?.timeout ?? 0;
+  let deadline = now() + timeout;
+  let paced = 0;
+  let unknown: OutcomeUnknownError | undefined;
+  for (;;) {
+    try {
+      await owner.scope.call(method, request, { failIfFull: true });
+      return;
+    } catch (error) {
+      if (!(error instanceof RequestError)) throw error;
+      let delay = capacityDelay(error);
+      if (delay !== undefined && "paced" in error.facts && owner.timeLeft() > 0) {
+        if (paced++ === 0) owner.warn(`Job ${owner.job.id} is waiting for capacity: ${error.message}`);
+        delay = backoff(paced + 2, SECOND);
+        deadline = now() + delay + timeout;
+      } else if (delay === undefined || delay >= Math.min(deadline - now(), owner.timeLeft() - REPORT_TIME)) {
+        // A later rejection does not prove that an unanswered request had no effect.
+        throw unknown ?? error;
+      }
+      if (error instanceof OutcomeUnknownError) unknown = error;
+      await wait(owner, delay);
+    }
+  }
+}
+
+/** Sends heartbeats during the delay. Throws `JobStopped` if the attempt must stop. */
+async function wait(owner: StepOwner, delay: number): Promise<void> {
+  for (const end = now() + delay; now() < end && !owner.isStopped();) {
+    owner.heartbeat();
+    await pause(Math.max(1, Math.min(end - now(), HEARTBEAT_INTERVAL)));
+  }
+  owner.stopSignal().throwIfAborted();
+}
