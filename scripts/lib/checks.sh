@@ -110,4 +110,5 @@ upgrade_from() {
   require_server
   use_python
   python tests/released/mixed.py "$old" "$MUSTER_BIN"
+  if [[ $1 = "$RELEASE_0_4" ]]; then python tests/released/stuck.py "$old" "$MUSTER_BIN"; fi
 }

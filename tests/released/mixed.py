@@ -18,6 +18,8 @@ import make
 from make import NODES, Cluster
 from muster_harness import HttpError
 
+# The feature level of the binary under test.
+LEVEL = 6
 STACK_TRACE = 'Traceback (most recent call last):\n  File "app.py", line 17, in charge\nValueError: declined'
 # The configuration of the new binary, which evicts every job that it can. Releases before 0.4 reject that setting.
 NEW_CONFIG = "new.toml"
@@ -32,6 +34,12 @@ DEBOUNCE_WITH_MAX_WAIT = {
 def require(condition: object, failure: str) -> None:
     if not condition:
         raise AssertionError(failure)
+
+
+def upgrade_level(cluster: Cluster) -> None:
+    cluster.run("cluster upgrade")
+    level = cluster.call("ClusterService/GetUpgrade")["level"]
+    require(level == LEVEL, f"the upgrade activated feature level {level} instead of {LEVEL}")
 
 
 def fail_with_stack_trace(cluster: Cluster, node: int, kind: str) -> Any:
@@ -232,7 +240,7 @@ class Upgrade:
         self.exercise("last-old-leader", leader=3)
         self.replace(3)
         self.check_old_behaviour(3, "all-new")
-        self.cluster.run("cluster upgrade")
+        upgrade_level(self.cluster)
 
     def check_result(self) -> None:
         check_backlog_is_evicted_and_runs(self.cluster, self.backlog)
