@@ -2,11 +2,14 @@
 
 use std::time::{Duration, SystemTime};
 
+use futures_util::{StreamExt, TryStreamExt};
 use muster_proto::v1;
 use muster_proto::v1::history_service_client::HistoryServiceClient;
+use muster_proto::v1::job_service_client::JobServiceClient;
 use muster_proto::v1::tenant_service_client::TenantServiceClient;
 use serde::Serialize;
 
+use crate::Code;
 use crate::client::Client;
 use crate::connection::rpc::rpc;
 use crate::duration;
@@ -17,8 +20,11 @@ use crate::jobs::id::{JobId, id_text};
 use crate::jobs::origin::Origin;
 use crate::jobs::stale_reads::Consistency;
 use crate::jobs::states::JobState;
-use crate::jobs::views::{JobPage, time};
+use crate::jobs::views::{JobInfo, JobPage, time};
 use crate::tenants::TenantInfo;
+
+/// The maximum number of concurrent `GetJob` calls of [`Client::search_with_data`].
+const FETCH_CONCURRENCY: usize = 32;
 
 /// The retention period for a set of finished jobs.
 ///
@@ -175,6 +181,7 @@ impl JobSearch {
             group: text("group", self.group.clone())?,
             not_redriven: self.not_redriven,
             suspected_stuck: self.suspected_stuck,
+            include_data: false,
         })
     }
 
@@ -236,6 +243,41 @@ impl Client {
     /// results follow.
     pub async fn search(&self, search: &JobSearch) -> Result<JobPage> {
         Ok(self.read_jobs(search, Consistency::Linearizable).await?.0)
+    }
+
+    /// Like [`Client::search`], but returns each job as [`Client::get`] does, with its payload and result.
+    pub async fn search_with_data(&self, search: &JobSearch) -> Result<JobPage> {
+        let consistency = Consistency::Linearizable;
+        let request = v1::ListJobsRequest {
+            include_data: true,
+            ..search.to_proto(consistency)?
+        };
+        let response: v1::ListJobsResponse = self
+            .read(consistency, rpc!(JobServiceClient::list_jobs), request)
+            .await?;
+        // A node of release 0.4 ignores `include_data` and leaves `data_included` empty.
+        let included = response.data_included.into_iter().chain(std::iter::repeat(false));
+        let jobs: Vec<Option<JobInfo>> = futures_util::stream::iter(response.jobs.into_iter().zip(included))
+            .map(|(job, included)| self.with_data(job, included))
+            .buffered(FETCH_CONCURRENCY)
+            .try_collect()
+            .await?;
+        Ok(JobPage {
+            jobs: jobs.into_iter().flatten().collect(),
+            next: (!response.next_page_token.is_empty()).then_some(response.next_page_token),
+        })
+    }
+
+    /// Fetches a listed job again unless its data is `included`. Returns `None` if the job has been removed from the
+    /// history since it was listed.
+    async fn with_data(&self, job: v1::Job, included: bool) -> Result<Option<JobInfo>> {
+        let Some(id) = job.id.parse::<JobId>().ok().filter(|_| !included) else {
+            return Ok(Some(self.job_info(job)));
+        };
+        match self.get(id).await {
+            Err(error) if error.reason().is_some_and(|reason| reason.code == Code::NotFound) => Ok(None),
+            found => found.map(Some),
+        }
     }
 
     /// Deletes the tenant's matching finished jobs from the history immediately.

@@ -1776,6 +1776,8 @@ pub struct ListJobsRequest {
     pub parent: ::prost::alloc::string::String,
     #[prost(enumeration = "JobOrigin", tag = "92")]
     pub origin: i32,
+    #[prost(bool, tag = "93")]
+    pub include_data: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListJobsResponse {
@@ -1785,6 +1787,8 @@ pub struct ListJobsResponse {
     pub next_page_token: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub freshness: ::core::option::Option<Freshness>,
+    #[prost(bool, repeated, tag = "4")]
+    pub data_included: ::prost::alloc::vec::Vec<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetPriorityRequest {

@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 
-use muster_client::{Client, Enqueue, JobId, RawJob};
+use muster_client::{Client, Enqueue, JobId, JobSearch, RawJob};
+use muster_proto::v1;
+use muster_proto::v1::job_service_client::JobServiceClient;
 use muster_tests::Cluster;
 use serde_json::Value;
 
@@ -160,4 +162,32 @@ async fn purge_counts_finished_jobs_across_calls() {
         .json();
     let counts = ["live_jobs", "ended_jobs"].map(|count| receipt[count].as_u64());
     assert_eq!(counts, [1_000, 1].map(Some), "{receipt}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_page_includes_data_up_to_its_size_limit_and_the_client_fetches_the_rest() {
+    let cluster = Cluster::start().await;
+    let client = cluster.client().await;
+    let mut ids = Vec::new();
+    for _ in 0..42 {
+        let job = RawJob::new("mail", "x".repeat(200 << 10));
+        ids.push(client.enqueue_raw(job, Enqueue::new()).await.unwrap().id);
+    }
+    client.cancel(ids[0]).await.unwrap();
+
+    let mut request = tonic::Request::new(v1::ListJobsRequest {
+        include_data: true,
+        ..v1::ListJobsRequest::default()
+    });
+    request.set_timeout(std::time::Duration::from_secs(30));
+    let service = JobServiceClient::connect(cluster.address(1)).await.unwrap();
+    let mut service = service.max_decoding_message_size(9 << 20);
+    let page = service.list_jobs(request).await.unwrap().into_inner();
+    assert_eq!(page.data_included, [vec![true; 40], vec![false; 2]].concat());
+
+    let page = client.search_with_data(&JobSearch::default()).await.unwrap();
+    assert_eq!(page.jobs.len(), ids.len());
+    for (job, id) in page.jobs.into_iter().zip(ids.into_iter().rev()) {
+        assert_eq!(job, client.get(id).await.unwrap());
+    }
 }

@@ -456,7 +456,7 @@ impl From<v1::Job> for JobInfo {
 /// A page of jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct JobPage {
-    /// The jobs, without their payloads.
+    /// The jobs. Only [`crate::Client::search_with_data`] includes their payloads.
     pub jobs: Vec<JobInfo>,
     /// Token for the next page. `None` on the last page.
     pub next: Option<String>,

@@ -19,8 +19,7 @@ use crate::tenants::TenantInfo;
 pub struct PurgeReceipt {
     /// Number of unfinished jobs that the purge deleted.
     pub live_jobs: u64,
-    /// Number of finished jobs that the purge deleted. It may be too low if there was not enough time to count them
-    /// all.
+    /// Number of finished jobs that the purge deleted.
     pub ended_jobs: u64,
     /// Number of deleted API keys, which applied only to the purged tenant.
     pub keys: u64,

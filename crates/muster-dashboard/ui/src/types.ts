@@ -1661,12 +1661,14 @@ export type ListJobsRequest = {
   batch?: string;
   parent?: string;
   origin?: JobOrigin;
+  includeData?: boolean;
 };
 
 export type ListJobsResponse = {
   jobs?: Job[];
   nextPageToken?: string;
   freshness?: Freshness;
+  dataIncluded?: boolean[];
 };
 
 export type SetPriorityRequest = {

@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use futures::{StreamExt, TryStreamExt};
-use muster_client::{Client, Code, Error, JobInfo, JobSearch, proto};
+use muster_client::{Client, Code, Error, JobSearch, proto};
 use muster_server::ExportRecord;
 use serde_json::{Value, json};
 
@@ -20,7 +19,6 @@ use crate::views::{alerts, jobs, kinds, limits, queues, rollouts, tenants};
 
 /// The number of jobs per page of an export.
 const PAGE_SIZE: u32 = 1_000;
-const FETCH_CONCURRENCY: usize = 32;
 
 /// Exports all of a tenant's data, one record per line.
 pub(crate) async fn export(run: &Run, name: &str, file: &Path, payloads: bool) -> Result<(), Failure> {
@@ -148,10 +146,13 @@ async fn write_jobs(client: &Client, lines: &mut LineWriter, name: &str, payload
     search.page_size = PAGE_SIZE;
     let mut jobs = 0;
     loop {
-        let page = client.search(&search).await.map_err(failed)?;
-        let found = futures::stream::iter(page.jobs).map(|job| with_payload(client, job, payloads));
-        let found: Vec<Option<JobInfo>> = found.buffered(FETCH_CONCURRENCY).try_collect().await.map_err(failed)?;
-        for job in found.into_iter().flatten() {
+        let page = if payloads {
+            client.search_with_data(&search).await
+        } else {
+            client.search(&search).await
+        };
+        let page = page.map_err(failed)?;
+        for job in page.jobs {
             if payloads && (job.data_withheld || (job.payload_stored > 0 && job.payload.is_empty())) {
                 let why = format!(
                     "the payload of job {} is withheld, or its object store is not responding; use --without-payloads \
@@ -169,16 +170,6 @@ async fn write_jobs(client: &Client, lines: &mut LineWriter, name: &str, payload
         }
     }
     Ok(jobs)
-}
-
-/// Fetches a listed job again with its payload, if `payload` is set. Returns `None` if the job has been removed from
-/// the history since it was listed.
-async fn with_payload(client: &Client, job: JobInfo, payload: bool) -> Result<Option<JobInfo>, Error> {
-    if !payload {
-        return Ok(Some(job));
-    }
-    let Ok(id) = job.id.parse() else { return Ok(Some(job)) };
-    ignore_not_found(client.get(id).await)
 }
 
 fn line(record_type: &str, value: Json) -> String {

@@ -15,7 +15,7 @@ use crate::convert;
 use crate::errors::Error;
 use crate::validate;
 
-/// How long this node can be without a leader before `GetJob` withholds payloads, because the caller's key may have
+/// How long this node can be without a leader before it withholds payloads, because the caller's key may have
 /// been revoked in the meantime.
 const CUT_OFF: Duration = Duration::from_secs(10);
 
@@ -29,7 +29,7 @@ impl Api {
         let read = self.begin_read(request.consistency, caller.deadline).await?;
         let tenant = self.tenant_of_read(&caller.tenant)?;
         let row = self.find(tenant, id, caller.deadline).await?;
-        let mut job = if caller.access.is_authenticated() && self.is_cut_off() {
+        let mut job = if self.may_be_revoked(&caller) {
             v1::Job {
                 data_withheld: true,
                 ..convert::job_without_data(&row)
@@ -50,9 +50,10 @@ impl Api {
         })
     }
 
-    /// Returns whether this node has been without a leader for so long that it may have missed the revocation of a key.
-    fn is_cut_off(&self) -> bool {
-        self.raft().freshness().age.is_none_or(|age| age > CUT_OFF)
+    /// Returns whether this node has been without a leader for so long that it may have missed the revocation of the
+    /// caller's key.
+    pub(super) fn may_be_revoked(&self, caller: &Caller) -> bool {
+        caller.access.is_authenticated() && self.raft().freshness().age.is_none_or(|age| age > CUT_OFF)
     }
 
     /// Looks up a job of the tenant on this node. Live jobs are checked first, because a job moves from the live state

@@ -1159,7 +1159,7 @@ class UnroutableJobs(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., required_labels: _Optional[_Mapping[str, str]] = ..., jobs: _Optional[int] = ..., oldest_wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., workers: _Optional[_Union[WorkerMatch, _Mapping]] = ..., slots: _Optional[int] = ..., routing: _Optional[_Union[RoutingProblem, _Mapping]] = ...) -> None: ...
 
 class ListJobsRequest(_message.Message):
-    __slots__ = ("queue", "kind", "states", "page_size", "page_token", "consistency", "ended_from", "ended_before", "tag", "correlation_id", "group", "not_redriven", "suspected_stuck", "batch", "parent", "origin")
+    __slots__ = ("queue", "kind", "states", "page_size", "page_token", "consistency", "ended_from", "ended_before", "tag", "correlation_id", "group", "not_redriven", "suspected_stuck", "batch", "parent", "origin", "include_data")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     STATES_FIELD_NUMBER: _ClassVar[int]
@@ -1176,6 +1176,7 @@ class ListJobsRequest(_message.Message):
     BATCH_FIELD_NUMBER: _ClassVar[int]
     PARENT_FIELD_NUMBER: _ClassVar[int]
     ORIGIN_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_DATA_FIELD_NUMBER: _ClassVar[int]
     queue: str
     kind: str
     states: _containers.RepeatedScalarFieldContainer[JobState]
@@ -1192,17 +1193,20 @@ class ListJobsRequest(_message.Message):
     batch: str
     parent: str
     origin: JobOrigin
-    def __init__(self, queue: _Optional[str] = ..., kind: _Optional[str] = ..., states: _Optional[_Iterable[_Union[JobState, str]]] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., ended_from: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_before: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., tag: _Optional[str] = ..., correlation_id: _Optional[str] = ..., group: _Optional[str] = ..., not_redriven: bool = ..., suspected_stuck: bool = ..., batch: _Optional[str] = ..., parent: _Optional[str] = ..., origin: _Optional[_Union[JobOrigin, str]] = ...) -> None: ...
+    include_data: bool
+    def __init__(self, queue: _Optional[str] = ..., kind: _Optional[str] = ..., states: _Optional[_Iterable[_Union[JobState, str]]] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., ended_from: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_before: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., tag: _Optional[str] = ..., correlation_id: _Optional[str] = ..., group: _Optional[str] = ..., not_redriven: bool = ..., suspected_stuck: bool = ..., batch: _Optional[str] = ..., parent: _Optional[str] = ..., origin: _Optional[_Union[JobOrigin, str]] = ..., include_data: bool = ...) -> None: ...
 
 class ListJobsResponse(_message.Message):
-    __slots__ = ("jobs", "next_page_token", "freshness")
+    __slots__ = ("jobs", "next_page_token", "freshness", "data_included")
     JOBS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     FRESHNESS_FIELD_NUMBER: _ClassVar[int]
+    DATA_INCLUDED_FIELD_NUMBER: _ClassVar[int]
     jobs: _containers.RepeatedCompositeFieldContainer[Job]
     next_page_token: str
     freshness: Freshness
-    def __init__(self, jobs: _Optional[_Iterable[_Union[Job, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., freshness: _Optional[_Union[Freshness, _Mapping]] = ...) -> None: ...
+    data_included: _containers.RepeatedScalarFieldContainer[bool]
+    def __init__(self, jobs: _Optional[_Iterable[_Union[Job, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., freshness: _Optional[_Union[Freshness, _Mapping]] = ..., data_included: _Optional[_Iterable[bool]] = ...) -> None: ...
 
 class SetPriorityRequest(_message.Message):
     __slots__ = ("ids", "filter", "priority", "page_token")

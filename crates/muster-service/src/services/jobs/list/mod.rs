@@ -8,6 +8,7 @@ use std::sync::Arc;
 use muster_core::{Acceptance, JobFilter, JobRow, JobState, TenantId};
 use muster_proto::v1;
 use muster_raft::blocking;
+use prost::Message;
 use tokio::time::Instant;
 
 use crate::api::Api;
@@ -25,6 +26,8 @@ use token::{PageCursor, PageToken};
 
 /// The maximum number of finished jobs examined per page.
 pub(crate) const HISTORY_BUDGET: usize = 10_000;
+/// The approximate maximum size of the jobs that a page returns with their data, in bytes.
+const DATA_BYTES_MAX: usize = 8 << 20;
 
 impl Api {
     pub(crate) async fn list_jobs(
@@ -49,9 +52,11 @@ impl Api {
         if keys == JobFilter::default() {
             return Err(validate::required("idempotency_key", "a key, unless unique_key or id_suffix is set").into());
         }
-        let page = self
-            .list_with_keys(caller, request.list.unwrap_or_default(), keys)
-            .await?;
+        let list = v1::ListJobsRequest {
+            include_data: false,
+            ..request.list.unwrap_or_default()
+        };
+        let page = self.list_with_keys(caller, list, keys).await?;
         Ok(v1::FindJobsResponse {
             jobs: page.jobs,
             next_page_token: page.next_page_token,
@@ -115,7 +120,7 @@ impl Api {
             "" => PageCursor::Live(None).into(),
             text => token::parse(text, query)?,
         };
-        let (rows, next) = self.page(tenant, filter, page_token, size, caller.deadline).await?;
+        let (mut rows, next) = self.page(tenant, filter, page_token, size, caller.deadline).await?;
         let mut jobs: Vec<_> = rows.iter().map(|row| convert::job_without_data(row)).collect();
         let stuck = self.raft().read(|core| {
             rows.iter()
@@ -125,6 +130,11 @@ impl Api {
         for (job, stuck) in jobs.iter_mut().zip(stuck) {
             job.suspected_stuck = stuck;
         }
+        let data_included = if request.include_data {
+            self.include_data(&caller, &mut rows, &mut jobs).await?
+        } else {
+            Vec::new()
+        };
         self.fill_legacy_redrives(&rows, &mut jobs, caller.deadline).await?;
         Ok(v1::ListJobsResponse {
             jobs,
@@ -132,7 +142,40 @@ impl Api {
                 .map(|page_token| token::text(query, &page_token))
                 .unwrap_or_default(),
             freshness: read.freshness(),
+            data_included,
         })
+    }
+
+    /// Replaces listed jobs with the view that `GetJob` returns, and reports which jobs were replaced.
+    async fn include_data(
+        &self,
+        caller: &Caller,
+        rows: &mut [Arc<JobRow>],
+        jobs: &mut [v1::Job],
+    ) -> Result<Vec<bool>, Error> {
+        let mut included = vec![false; rows.len()];
+        if !caller.access.sees_payloads() || self.may_be_revoked(caller) {
+            return Ok(included);
+        }
+        // Leave time for the response if the disk is slow.
+        let until = Instant::now() + caller.deadline.saturating_duration_since(Instant::now()) / 2;
+        let mut bytes = 0;
+        for (index, row) in rows.iter_mut().enumerate().filter(|(_, row)| row.spec.blob().is_none()) {
+            // A listed row can lack its logs and steps.
+            let full = match self.find(row.tenant, row.spec.id, caller.deadline).await {
+                Err(Error::JobNotFound(_)) => continue,
+                found => found?,
+            };
+            // Check the size first, because `job_view` records the read in the audit log.
+            if bytes + convert::job(&full).encoded_len() > DATA_BYTES_MAX || Instant::now() >= until {
+                break;
+            }
+            jobs[index] = self.job_view(&full, &caller.access)?;
+            bytes += jobs[index].encoded_len();
+            included[index] = true;
+            *row = full;
+        }
+        Ok(included)
     }
 
     async fn page(
