@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use muster_core::{ColdChanges, ColdEntries, ColdError, ColdFamily, ColdStore, Direction};
-use rocksdb::{ReadOptions, WriteBatch};
+use rocksdb::{BottommostLevelCompaction, CompactOptions, ErrorKind, ReadOptions, WriteBatch};
 
 use super::generation::{Generation, Snapshot};
 use crate::alarm::Alarm;
@@ -15,6 +15,20 @@ use crate::error::{Error, Result};
 
 const WHAT: &str = "cold backlog";
 const READING: &str = "reading cold jobs";
+
+/// The number of deleted records in a row at which a scan requests their compaction.
+const DELETED_MAX: u64 = 10_000;
+/// The pause after such a compaction, as a multiple of its duration. A draining backlog requests them continuously.
+const COMPACTION_PAUSE: u32 = 20;
+
+type RawEntries<'a> = Box<dyn Iterator<Item = std::result::Result<(Vec<u8>, Vec<u8>), rocksdb::Error>> + 'a>;
+
+/// A run of deleted records that has slowed a scan down.
+#[derive(Default)]
+pub(super) struct DeletedRecords {
+    range: Option<Range<Vec<u8>>>,
+    paused_until: Option<Instant>,
+}
 
 self_cell::self_cell!(
     /// A snapshot that keeps its database open.
@@ -90,21 +104,12 @@ impl ColdReader {
         ColdError(error.to_string())
     }
 
-    fn read(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        let Some(family) = self.state.cold(ColdFamily::of(key)) else {
-            return Ok(None);
-        };
-        let value = self.state.db.get_pinned_cf_opt(&family, key, &self.options());
-        Ok(value.map_err(Error::database(READING))?.map(|value| value.to_vec()))
-    }
-}
-
-impl ColdStore for ColdReader {
-    fn get(&self, key: &[u8]) -> std::result::Result<Option<Vec<u8>>, ColdError> {
-        self.timed(|| self.read(key)).map_err(|error| self.fail(&error))
+    fn fail_scan(&self, error: rocksdb::Error) -> ColdError {
+        self.fail(&Error::database(READING)(error))
     }
 
-    fn scan(&self, range: Range<Vec<u8>>, direction: Direction) -> ColdEntries<'_> {
+    /// Returns the entries in a range. Unless `deleted_max` is 0, they end with an error at that many deleted ones in a row.
+    fn entries(&self, range: Range<Vec<u8>>, direction: Direction, deleted_max: u64) -> RawEntries<'_> {
         let kind = ColdFamily::of(&range.start);
         let Some(family) = self.state.cold(kind) else {
             return Box::new(std::iter::empty());
@@ -112,6 +117,7 @@ impl ColdStore for ColdReader {
         let mut options = self.options();
         // Without both bounds, the iterator would step over the deleted entries outside the range.
         options.set_iterate_range(range);
+        options.set_max_skippable_internal_keys(deleted_max);
         // Listings and verifications read each block once, and must not displace the filters.
         options.fill_cache(kind != ColdFamily::Records && self.alarm.is_some());
         let mut entries = self.state.db.raw_iterator_cf_opt(&family, options);
@@ -126,10 +132,59 @@ impl ColdStore for ColdReader {
             });
             match entries.item() {
                 Some((key, value)) => Some(Ok((key.to_vec(), value.to_vec()))),
-                None => Some(Err(self.fail(&Error::database(READING)(entries.status().err()?)))),
+                None => Some(Err(entries.status().err()?)),
             }
         });
         Box::new(entries.fuse())
+    }
+
+    fn read(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        let Some(family) = self.state.cold(ColdFamily::of(key)) else {
+            return Ok(None);
+        };
+        let value = self.state.db.get_pinned_cf_opt(&family, key, &self.options());
+        Ok(value.map_err(Error::database(READING))?.map(|value| value.to_vec()))
+    }
+}
+
+impl ColdStore for ColdReader {
+    fn get(&self, key: &[u8]) -> std::result::Result<Option<Vec<u8>>, ColdError> {
+        self.timed(|| self.read(key)).map_err(|error| self.fail(&error))
+    }
+
+    fn scan(&self, mut range: Range<Vec<u8>>, direction: Direction) -> ColdEntries<'_> {
+        let kind = ColdFamily::of(&range.start);
+        if kind != ColdFamily::Records || self.alarm.is_none() {
+            return Box::new(
+                self.entries(range, direction, 0)
+                    .map(|entry| entry.map_err(|error| self.fail_scan(error))),
+            );
+        }
+        // Only records are scanned repeatedly without bounds that exclude the deleted ones.
+        let mut entries = self.entries(range.clone(), direction, DELETED_MAX);
+        Box::new(std::iter::from_fn(move || {
+            let mut next = entries.next();
+            if matches!(&next, Some(Err(error)) if error.kind() == ErrorKind::Incomplete) {
+                entries = self.entries(range.clone(), direction, 0);
+                next = entries.next();
+                let mut deleted = range.clone();
+                match (&next, direction) {
+                    (Some(Ok((key, _))), Direction::Ascending) => deleted.end.clone_from(key),
+                    (Some(Ok((key, _))), Direction::Descending) => deleted.start.clone_from(key),
+                    _ => {}
+                }
+                self.state.deleted_records.lock().range = Some(deleted);
+            }
+            match (&next, direction) {
+                (Some(Ok((key, _))), Direction::Ascending) => {
+                    range.start.clone_from(key);
+                    range.start.push(0);
+                }
+                (Some(Ok((key, _))), Direction::Descending) => range.end.clone_from(key),
+                _ => {}
+            }
+            Some(next?.map_err(|error| self.fail_scan(error)))
+        }))
     }
 
     fn snapshot(self: Arc<Self>) -> Arc<dyn ColdStore> {
@@ -165,9 +220,60 @@ pub(super) fn put(state: &Generation, batch: &mut WriteBatch, changes: &ColdChan
     Ok(())
 }
 
+/// Compacts the deleted records that a scan had to step over, so that later scans do not.
+pub(super) fn compact_deleted(state: &Generation) {
+    let (started, mut deleted) = (Instant::now(), state.deleted_records.lock());
+    let is_due = deleted.paused_until.is_none_or(|until| until <= started);
+    let Some((range, family)) = deleted.range.take_if(|_| is_due).zip(state.cold(ColdFamily::Records)) else {
+        return;
+    };
+    drop(deleted);
+    let mut options = CompactOptions::default();
+    options.set_exclusive_manual_compaction(false);
+    options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+    state
+        .db
+        .compact_range_cf_opt(&family, Some(range.start), Some(range.end), &options);
+    state.deleted_records.lock().paused_until = Some(started + started.elapsed() * COMPACTION_PAUSE);
+}
+
 /// Compares the cold jobs with their indexes and summaries, and returns their number.
 pub(super) fn verify(state: &Arc<Generation>, progress: &mut dyn FnMut()) -> Result<u64> {
     let reader = Arc::new(ColdReader::for_verification(state));
     muster_core::verify_cold_jobs(reader.clone(), progress)
         .map_err(|error| reader.failure().unwrap_or_else(|| Error::damaged(WHAT, error.0)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::tests::{open_with, options};
+
+    #[test]
+    fn scan_across_many_deleted_records_is_complete_and_has_them_compacted() {
+        let key = |number: u64| [&[1][..], &number.to_be_bytes()].concat();
+        for (direction, live) in [
+            (Direction::Ascending, [0, 2 * DELETED_MAX]),
+            (Direction::Descending, [2 * DELETED_MAX, 0]),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let store = open_with(&options(dir.path())).unwrap();
+            let state = store.state();
+            let (family, mut batch) = (&state.create_cold_families().unwrap()[0], WriteBatch::default());
+            (1..2 * DELETED_MAX).for_each(|number| batch.delete_cf(family, key(number)));
+            for number in live {
+                batch.put_cf(family, key(number), []);
+            }
+            state.db.write_without_wal(batch).unwrap();
+            for is_slow in [true, false] {
+                let reader = ColdReader::of_node(&state, &store.shared);
+                let found = reader
+                    .scan(key(0)..key(u64::MAX), direction)
+                    .map(|entry| entry.unwrap().0);
+                assert_eq!(found.collect::<Vec<_>>(), live.map(key));
+                assert_eq!(state.deleted_records.lock().range.is_some(), is_slow);
+                store.sweep().unwrap();
+            }
+        }
+    }
 }

@@ -69,6 +69,7 @@ pub(super) struct Generation {
     flushed_time: Arc<AtomicU64>,
     /// The audit records before this number have been deleted. 0 means unknown.
     pub audited_from: AtomicU64,
+    pub deleted_records: Mutex<super::cold::DeletedRecords>,
 }
 
 /// Deletes the directory of a state database when dropped, if a snapshot has replaced that database.
@@ -132,6 +133,7 @@ impl Generation {
             freed: Mutex::default(),
             flushed_time,
             audited_from: AtomicU64::new(0),
+            deleted_records: Mutex::default(),
         };
         *state.buckets.write() = Arc::new(history::buckets(&state)?);
         Ok(state)

@@ -463,6 +463,9 @@ impl StateStore {
         while begun.elapsed() < PURGE_TIME && self.purge(durable)? {}
         // Unlike other writes, a sweep can run while a flush waits for disk space.
         let state = self.state();
+        if self.shared.space.last().room == SpaceLevel::default() {
+            cold::compact_deleted(&state);
+        }
         let swept = state.outlast_full_disk(|| history::sweep(&state, durable));
         self.shared.alarm.write(swept)
     }

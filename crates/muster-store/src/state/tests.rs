@@ -9,7 +9,7 @@ use muster_core::{Changes, JobFilter, JobState, Name, Row, TenantId};
 use super::*;
 use crate::samples;
 
-fn options(dir: &Path) -> StoreOptions {
+pub(super) fn options(dir: &Path) -> StoreOptions {
     StoreOptions {
         flush_interval: Duration::from_hours(1),
         ..StoreOptions::new(dir)
@@ -21,7 +21,7 @@ pub(super) fn open(dir: &Path) -> StateStore {
 }
 
 /// Opens the state database, and creates it if the directory has no `state.current` file.
-fn open_with(options: &StoreOptions) -> Result<StateStore> {
+pub(super) fn open_with(options: &StoreOptions) -> Result<StateStore> {
     let new = !options.dir.join(generation::POINTER).exists();
     let space = Arc::new(SpaceGuard::new(&options.dir, options.disk_reserve));
     StateStore::open(options, new, Arc::new(Alarm::new(&options.dir)), space)
