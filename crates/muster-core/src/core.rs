@@ -155,6 +155,10 @@ pub(crate) struct Entry {
     /// The size of the steps that signals and cancellations may have loaded in this entry, and of the copies of awaited
     /// events.
     pub(crate) bulk_bytes: u64,
+    /// The tenants that have added to `bulk_bytes`.
+    pub(crate) bulk_tenants: BTreeSet<TenantRef>,
+    /// The size and the id of each tenant's largest running job, once they have been needed.
+    pub(crate) largest_running: BTreeMap<TenantRef, (u64, JobId)>,
     /// The number and the size of the available jobs that were deferred or released in this entry.
     pub(crate) moved: (u32, u64),
     /// The number of administrative requests applied in this entry.

@@ -70,7 +70,7 @@ pub use crate::cluster::{
 };
 pub use crate::cold::{
     ColdChanges, ColdEntries, ColdError, ColdFamily, ColdStats, ColdStore, Direction, EvictingTwins, Eviction, Lookup,
-    MemoryColdStore, verify_cold_jobs,
+    MemoryColdStore, Twin, verify_cold_jobs,
 };
 pub use crate::collections::shared::Shared;
 pub use crate::core::{Core, DEFAULT_TENANT, SYSTEM_TENANT};

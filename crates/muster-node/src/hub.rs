@@ -179,6 +179,7 @@ impl NodeHub {
                 | Event::JobEnded(_)
                 | Event::LimitClosed { .. }
                 | Event::OrderHeld { .. }
+                | Event::AttemptDiscarded { .. }
                 | Event::OrderReleased { .. }
                 | Event::NodeChanged { .. }
                 | Event::MembershipChange

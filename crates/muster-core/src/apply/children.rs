@@ -7,7 +7,6 @@ use crate::batch::Entrance;
 use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobSpec, JobState, Origin};
-use crate::level::Feature;
 use crate::memory::Claim;
 use crate::protocol::ids::LeaseId;
 use crate::protocol::reply::Refusal;
@@ -25,17 +24,19 @@ impl Core {
         reported: (LeaseId, u64),
     ) -> JobState {
         children.retain_mut(|child| self.adopt(number, child));
-        if let Some((at, refusal)) = self.as_children_of(number, |core| core.first_refusal(&children, Some(number))) {
+        if let Some((at, refusal)) =
+            self.as_children_of(number, Claim::Wait, |core| core.first_refusal(&children, Some(number)))
+        {
             return self.end_attempt(
                 number,
-                refused(at, &refusal, &self.refusal_text(&refusal), self.has(Feature::Pacing)),
+                refused(at, &refusal, &self.refusal_text(&refusal)),
                 Some(reported),
             );
         }
         // Finish the parent first, because the children may need its quota or its unique key.
         let state = self.end_attempt(number, Ending::Succeeded(result), Some(reported));
         for child in children {
-            self.with_claim(Claim::Derived, |core| core.enqueue_admitted(child));
+            self.with_claim(Claim::Wait, |core| core.enqueue_admitted(child));
         }
         state
     }
@@ -69,7 +70,7 @@ impl Core {
     }
 }
 
-fn refused(at: usize, refusal: &Refusal, text: &str, is_paced: bool) -> Ending {
+fn refused(at: usize, refusal: &Refusal, text: &str) -> Ending {
     let error = JobError {
         class: CHILD_REFUSED.into(),
         message: format!("children[{at}]: {text}").into(),
@@ -78,9 +79,6 @@ fn refused(at: usize, refusal: &Refusal, text: &str, is_paced: bool) -> Ending {
     let retryable = match refusal {
         // These are not the job's fault, so the attempt does not count.
         Refusal::TenantSuspended { .. } | Refusal::MemoryFull(_) | Refusal::BacklogFull(_) => {
-            return Ending::Snoozed(0, error);
-        }
-        Refusal::QuotaExceeded { excess, .. } if is_paced && excess.retry_after != 0 => {
             return Ending::Snoozed(0, error);
         }
         Refusal::QuotaExceeded { excess, .. } => excess.retry_after != 0,
@@ -141,24 +139,39 @@ mod tests {
     }
 
     #[test]
+    fn follow_ups_exceed_a_full_quota_instead_of_repeating_their_parent() {
+        for (level, state) in [(FOURTH_RELEASE, JobState::Retrying), (LEVEL_MAX, JobState::Succeeded)] {
+            let mut bed = Harness::at_level(level);
+            bed.open(1, 1);
+            bed.enqueue(job(1));
+            bed.enqueue(job(2));
+            bed.jobs_max(2);
+            assert_eq!(
+                bed.end(1, with_children(vec![job(3), job(4)])),
+                ReportReply::Accepted(state)
+            );
+        }
+    }
+
+    #[test]
     fn rejected_child_prevents_siblings_and_parent_success() {
         let mut bed = running(job(1));
         bed.enqueue(job(2));
         bed.jobs_max(2);
         assert_eq!(
-            bed.end(1, with_children((10..14).map(job).collect())),
-            ReportReply::Accepted(JobState::Scheduled)
+            bed.end(1, with_children((10..13).map(job).collect())),
+            ReportReply::Accepted(JobState::Dead)
         );
-        let error = bed.row(1).returned.unwrap().why;
+        let error = bed.ended(1).error.unwrap();
         assert!(
-            &*error.class == CHILD_REFUSED && error.message.starts_with("children[3]"),
+            &*error.class == CHILD_REFUSED && error.message.starts_with("children[2]"),
             "{error:?}"
         );
-        bed.tick();
+        bed.enqueue(job(3));
         let mut lost = job(5);
         lost.put_in_batch(JobId(9), Entrance::Outside);
         assert_eq!(
-            bed.end(1, with_children(vec![lost])),
+            bed.end(3, with_children(vec![lost])),
             ReportReply::Accepted(JobState::Dead)
         );
         bed.suspend("default");

@@ -13,7 +13,6 @@ use crate::jobs::live::{Job, Persistence, RareFields};
 use crate::jobs::order::NO_ORDER;
 use crate::jobs::prefetch::{PREFETCH_GROUP, PREFETCH_MIN};
 use crate::level::Feature;
-use crate::memory::Claim;
 use crate::protocol::hash::{FixedState, fingerprint};
 use crate::protocol::ids::{JobId, Name};
 use crate::protocol::reply::{Enqueued, Refusal, Reply};
@@ -432,7 +431,7 @@ impl Core {
         totals.enqueued += 1;
         self.chart(tenant, |counts| counts.enqueued += 1);
         self.count_enqueued(number);
-        self.defer_if_short(number, Claim::Derived);
+        self.defer_if_short(number);
         self.mark_tenant(tenant);
         Enqueued {
             job: id,

@@ -72,6 +72,9 @@ impl Core {
         if activates(Feature::SystemTenantExemptFromLimits) {
             self.exempt_system_tenant();
         }
+        if activates(Feature::FullEviction) {
+            self.recharge_pinned_jobs();
+        }
         if activates(Feature::FairTimers) {
             self.order_timers_by_tenant();
         }

@@ -11,7 +11,7 @@ use crate::protocol::hash::FixedState;
 use crate::protocol::ids::Timestamp;
 use crate::protocol::reply::Refusal;
 use crate::tenants::gcra;
-use crate::tenants::quota::{Quota, QuotaUse};
+use crate::tenants::quota::{Excess, Quota, QuotaUse};
 
 /// The quota and memory that the earlier jobs of an all-or-nothing enqueue would use. For each tenant, `quotas` holds
 /// the total usage, and the number and bytes of the call's own jobs.
@@ -35,20 +35,17 @@ impl Core {
         let owner = &self.tenants[tenant];
         let freed = instead_of.map_or(0, |number| self.jobs[number].spec.memory());
         self.check_memory(owner.row.id, self.demand_of(owner.row.id, spec).less(freed))?;
-        if owner.row.settings.quota.is_unbounded() {
+        let quota = &owner.row.settings.quota;
+        if quota.is_unbounded() {
             return Ok(());
         }
-        let quota = self.quota_for(tenant, spec);
         let mut used = owner.quota_use();
         if let Some(number) = instead_of {
             used.jobs -= 1;
             used.bytes -= self.jobs[number].spec.bytes();
         }
         let admitted = quota.admit(&mut used, (0, 0), self.bytes_of_new(tenant, spec), self.meta.now);
-        admitted.map_err(|excess| Refusal::QuotaExceeded {
-            tenant: owner.row.name.clone(),
-            excess,
-        })
+        admitted.or_else(|excess| self.reject_excess(tenant, spec, excess))
     }
 
     /// Checks one job of an all-or-nothing enqueue against its tenant's memory share and quota, and adds it to
@@ -63,10 +60,10 @@ impl Core {
         let owner = &self.tenants[tenant];
         planned.demand = planned.demand + self.demand_of(owner.row.id, spec);
         self.check_memory(owner.row.id, planned.demand - planned.freed)?;
-        if owner.row.settings.quota.is_unbounded() {
+        let quota = &owner.row.settings.quota;
+        if quota.is_unbounded() {
             return Ok(());
         }
-        let quota = self.quota_for(tenant, spec);
         let (used, own) = planned
             .quotas
             .entry(tenant)
@@ -74,26 +71,39 @@ impl Core {
         used.jobs -= u64::from(replaces_job);
         let bytes = self.bytes_of_new(tenant, spec);
         let admitted = quota.admit(used, *own, bytes, self.meta.now);
+        // An excess that is tolerated must not hide one that the call causes on its own.
+        let alone = || {
+            quota.admit(
+                &mut QuotaUse {
+                    jobs: own.0,
+                    bytes: own.1,
+                    arrival: 0,
+                },
+                *own,
+                bytes,
+                self.meta.now,
+            )
+        };
+        let admitted = if self.entry.claim == Claim::New {
+            admitted
+        } else {
+            alone().and(admitted)
+        };
         *own = (own.0 + 1, own.1.saturating_add(bytes));
-        admitted.map_err(|excess| Refusal::QuotaExceeded {
-            tenant: owner.row.name.clone(),
-            excess,
-        })
+        admitted.or_else(|excess| self.reject_excess(tenant, spec, excess))
     }
 
-    /// Returns the quota for a job. Follow-up jobs and the jobs of an awaited event may use twice the tenant's quota,
-    /// because the jobs that fill it cannot finish without them.
-    fn quota_for(&self, tenant: TenantRef, spec: &JobSpec) -> Quota {
-        let quota = self.tenants[tenant].row.settings.quota;
+    /// Returns the error for a job that exceeds a quota. Follow-up jobs and the jobs of an awaited event are rejected only if
+    /// they could never fit, because the jobs that fill the quota cannot finish without them.
+    fn reject_excess(&self, tenant: TenantRef, spec: &JobSpec, excess: Excess) -> Result<(), Refusal> {
         let is_needed = matches!(spec.origin, Origin::Parent | Origin::Event) && spec.parent_step().is_none();
-        if self.entry.claim == Claim::New || !is_needed {
-            return quota;
+        if is_needed && self.entry.claim != Claim::New && excess.retry_after != 0 {
+            return Ok(());
         }
-        Quota {
-            jobs_max: quota.jobs_max.saturating_mul(2),
-            bytes_max: quota.bytes_max.saturating_mul(2),
-            ..quota
-        }
+        Err(Refusal::QuotaExceeded {
+            tenant: self.tenants[tenant].row.name.clone(),
+            excess,
+        })
     }
 
     /// Returns the bytes that a job will count towards its tenant's quota once it is accepted, including a retained

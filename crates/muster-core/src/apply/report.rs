@@ -248,10 +248,11 @@ impl Core {
         if let Some(resource) = self.error_truncation(number) {
             ending.shorten_error(resource);
         }
+        let is_starved = self.is_starved(self.jobs[number].spec.id);
         if let Ending::Failed {
             error, retryable: true, ..
         } = &ending
-            && self.is_starved(self.jobs[number].spec.id)
+            && is_starved
         {
             ending = Ending::Snoozed(0, error.clone());
         }
@@ -284,6 +285,11 @@ impl Core {
         });
         let state = self.after_attempt(number, ending, reported);
         self.forget_lease(id);
+        if is_starved && state == JobState::Scheduled {
+            // The job has started in time, so it must not expire like a job that its worker returned.
+            self.forget_returns(number);
+            self.mark_job(number);
+        }
         if !state.is_terminal() {
             self.shrink_if_short(number);
         }

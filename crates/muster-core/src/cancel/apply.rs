@@ -79,10 +79,7 @@ impl Core {
         let (id, lane, waited) = (job.spec.id, job.lane, job.state == JobState::Available);
         // Another enqueue could still be merged into a job that has a unique key and has never waited.
         let accepts_merges = job.spec.unique().is_some() && !self.steps.has_waits(id);
-        if self.admit_bulk(tenant, job.pinned_saved_work()).is_ok() || accepts_merges {
-            if std::mem::take(&mut self.jobs[number].cancel_asked) {
-                self.steps.orphans.remove(&id);
-            }
+        if self.admit_bulk(tenant, self.separate_saved_work(job)).is_ok() || accepts_merges {
             return false;
         }
         self.take_deadline(number);
@@ -195,10 +192,7 @@ impl Core {
         let Some(next) = job.spec.extras.as_ref().and_then(|extras| extras.on_cancel.as_deref()) else {
             return;
         };
-        let has_started = job
-            .rare
-            .as_ref()
-            .is_some_and(|rare| !rare.past.is_empty() || (rare.last_report.is_some() && self.has(Feature::Pacing)));
+        let has_started = job.rare.as_ref().is_some_and(|rare| !rare.past.is_empty());
         if has_started || !self.treats_as_replay(&job.spec) {
             let mut next = next.clone();
             self.inherit_replay_mark(&job.spec, &mut next);

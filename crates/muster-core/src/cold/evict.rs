@@ -49,7 +49,10 @@ impl Core {
     }
 
     fn evict(&mut self, number: JobRef) {
-        self.load_steps(number);
+        if self.separate_saved_work(&self.jobs[number]) > 0 {
+            self.try_evict_steps(number);
+        }
+        let cold_steps = self.take_cold_steps(self.jobs[number].spec.id);
         let held = self
             .orders
             .get(self.jobs[number].order)
@@ -70,7 +73,7 @@ impl Core {
 
         let lane = self.cold_lane_number(job.lane);
         let entries = IndexEntries::of(tenant.id(), lane, &job, &steps, self.meta.fair_timers_from);
-        let totals = ColdTotals::of(&job, &steps, job.charged());
+        let totals = ColdTotals::of(&job, &steps, &cold_steps, job.charged());
         self.count_cold(tenant, totals);
         self.cold.changed_lanes.insert(lane);
         self.cold.evictions += 1;
@@ -113,10 +116,12 @@ impl Core {
             row: job.row(tenant.id()),
             notes,
             steps,
+            cold_steps,
         };
-        self.cold
-            .store
-            .write(record_id.key(), Some(encode(&record, totals.size.total() as usize)));
+        self.cold.store.write(
+            record_id.key(),
+            Some(encode(&record, (totals.size.total() - cold_steps.memory()) as usize)),
+        );
     }
 
     /// Returns the number under which a lane's entries are stored, and assigns one if the lane has no cold jobs yet.

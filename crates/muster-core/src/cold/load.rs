@@ -168,6 +168,7 @@ impl Core {
             row,
             notes,
             steps,
+            cold_steps,
         } = record;
         let (id, tenant) = (row.spec.id, TenantRef::of(row.tenant));
         let record_id = RecordId {
@@ -181,7 +182,7 @@ impl Core {
         job.set_charged(size);
 
         let entries = IndexEntries::of(tenant.id(), lane_number, &job, &steps, self.meta.fair_timers_from);
-        let totals = ColdTotals::of(&job, &steps, size);
+        let totals = ColdTotals::of(&job, &steps, &cold_steps, size);
         self.cold.totals.subtract(totals);
         self.cold.changed_lanes.insert(lane_number);
         self.cold.loads += 1;
@@ -200,16 +201,17 @@ impl Core {
         }
         for (id, _) in entries.timers {
             self.cold.timers.change(id, |list| {
-                (list.entries.len, list.is_exact) = (list.entries.len - 1, false)
+                (list.entries.len, list.is_exact) = (list.entries.len - 1, false);
             });
         }
         let buffered = self.cold.store.pending_bytes();
         for key in entries.keys.into_iter().chain([record_id.key()]) {
             self.cold.store.write(key, None);
         }
-        self.dirty.loaded += size.total() + (self.cold.store.pending_bytes() - buffered) as u64;
+        self.dirty.loaded += size.total() - cold_steps.memory() + (self.cold.store.pending_bytes() - buffered) as u64;
 
         self.notes.put_all(notes);
+        self.put_cold_steps(id, cold_steps);
         self.steps.put_all(tenant.id(), id, steps);
         self.unique.load_holder(tenant, &job);
         if !self.dirty.jobs.deleted.remove(&id) {

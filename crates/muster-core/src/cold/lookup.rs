@@ -87,7 +87,7 @@ impl Core {
         let offset = self.meta.clock_offset;
         self.defer(move |store| {
             Ok(store
-                .find(&key::id(id))?
+                .find_with_steps(id)?
                 .map(|record| Arc::new(record.into_full_row(offset))))
         })
     }
@@ -183,7 +183,7 @@ impl Core {
             return Lookup::Ready(self.resident_checkpoint(id));
         }
         self.defer(move |store| {
-            let row = store.find(&key::id(id))?.and_then(|record| record.notes.checkpoint);
+            let row = store.find_with_steps(id)?.and_then(|record| record.notes.checkpoint);
             Ok(row.map(|row| row.data).unwrap_or_default())
         })
     }

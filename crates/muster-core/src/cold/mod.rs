@@ -41,9 +41,8 @@ pub use policy::Eviction;
 pub(crate) use policy::FEW_LANES;
 pub use store::{ColdEntries, ColdError, ColdStore, Direction, MemoryColdStore};
 pub(crate) use summary::{COLD_LANE_MEMORY, ColdLane, ColdTotals};
-pub use twins::EvictingTwins;
-#[cfg(test)]
-pub(crate) use twins::Twin;
+pub use twins::{EvictingTwins, Twin};
+
 pub use verify::verify_cold_jobs;
 
 use crate::collections::refs::{LaneRef, TenantRef};

@@ -16,7 +16,7 @@ use crate::jobs::timer::{TimerKind, replicated};
 use crate::notes::JobNotes;
 use crate::protocol::ids::{LogIndex, TenantId};
 use crate::protocol::query::Acceptance;
-use crate::step::Step;
+use crate::step::{ColdSteps, Step};
 
 /// A cold job with all rows that belong to it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -26,6 +26,8 @@ pub(super) struct Record {
     pub(super) row: JobRow,
     pub(super) notes: JobNotes,
     pub(super) steps: Vec<Step>,
+    /// The saved work that is stored separately.
+    pub(super) cold_steps: ColdSteps,
 }
 
 /// The value of an index entry, which identifies a record.
@@ -84,7 +86,7 @@ impl Record {
 
     /// Returns the memory of the job's notes and steps while it is resident.
     pub(super) fn rows_memory(&self) -> u64 {
-        self.notes.memory() + self.steps.iter().map(Step::memory).sum::<u64>()
+        self.notes.memory() + self.cold_steps.memory() + self.steps.iter().map(Step::memory).sum::<u64>()
     }
 
     /// Returns the job's size in the backlog.
@@ -105,7 +107,7 @@ impl Record {
             .steps
             .iter()
             .map(|step| step.index)
-            .fold(row.changed_index, u64::max);
+            .fold(row.changed_index.max(self.cold_steps.last_index()), u64::max);
         if let Some(progress) = &self.notes.progress {
             progress.copy_to_row(&mut row);
         }

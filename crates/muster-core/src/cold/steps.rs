@@ -1,6 +1,6 @@
-//! Evicts and loads the completed steps and the checkpoint of a waiting job that must itself stay in memory.
+//! Evicts and loads the completed steps and the checkpoint of a waiting job that is pinned or large.
 //!
-//! Only an attempt, a signal and the job's final row need them. Their totals stay in memory.
+//! Only an attempt, a signal and the job's final row need them. Their totals stay with the job.
 
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::buffer::{BufferedStore, encode};
 use super::key::{self, Tag};
+use super::record::Record;
 use super::{ColdError, ColdStore, required};
 use crate::collections::refs::JobRef;
 use crate::core::Core;
@@ -36,6 +37,20 @@ impl BufferedStore {
         Ok(all)
     }
 
+    /// Returns a record together with the saved work that is stored separately.
+    pub(super) fn with_steps(&self, mut record: Record) -> Result<Record, ColdError> {
+        let rows = self.steps(record.row.spec.id, std::mem::take(&mut record.cold_steps).parts)?;
+        record.steps.extend(rows.steps);
+        record.notes.checkpoint = record.notes.checkpoint.or(rows.checkpoint);
+        Ok(record)
+    }
+
+    pub(super) fn find_with_steps(&self, job: JobId) -> Result<Option<Record>, ColdError> {
+        self.find(&key::id(job))?
+            .map(|record| self.with_steps(record))
+            .transpose()
+    }
+
     pub(super) fn steps_summaries(&self) -> impl Iterator<Item = Result<(JobId, ColdSteps), ColdError>> {
         self.values(Tag::StepsSummary.range())
     }
@@ -56,17 +71,36 @@ impl Core {
         if part.steps.is_empty() && part.checkpoint.is_none() {
             return false;
         }
-        let cold = self.steps.cold.entry(id).or_default();
+        let mut cold = self.take_cold_steps(id);
         let memory = cold.add(&part.steps, part.checkpoint.as_ref());
-        self.cold.steps_memory += memory;
+
         self.cold
             .store
             .write(key::steps(id, cold.parts), Some(encode(&part, memory as usize)));
         cold.parts += 1;
-        self.cold
-            .store
-            .write(key::steps_summary(id), Some(encode(&(id, *cold), 64)));
+        self.put_cold_steps(id, cold);
         true
+    }
+
+    /// Removes and returns the summary of a resident job's cold steps, which is empty if it has none.
+    pub(super) fn take_cold_steps(&mut self, id: JobId) -> ColdSteps {
+        let Some(cold) = self.steps.cold.remove(&id) else {
+            return ColdSteps::default();
+        };
+        self.cold.steps_memory -= cold.memory();
+        self.cold.store.write(key::steps_summary(id), None);
+        cold
+    }
+
+    /// Reverses `take_cold_steps`.
+    pub(super) fn put_cold_steps(&mut self, id: JobId, cold: ColdSteps) {
+        if cold.parts > 0 {
+            self.cold.steps_memory += cold.memory();
+            self.cold
+                .store
+                .write(key::steps_summary(id), Some(encode(&(id, cold), 64)));
+            self.steps.cold.insert(id, cold);
+        }
     }
 
     /// Makes all steps and the checkpoint of a resident job resident.
@@ -75,17 +109,11 @@ impl Core {
             return;
         }
         let id = self.jobs[number].spec.id;
-        let Some(cold) = self.steps.cold.remove(&id) else {
-            return;
-        };
+        let cold = self.take_cold_steps(id);
         let StepsPart { steps, checkpoint } = required(self.cold.store.steps(id, cold.parts));
-        for key in (0..cold.parts)
-            .map(|part| key::steps(id, part))
-            .chain([key::steps_summary(id)])
-        {
-            self.cold.store.write(key, None);
+        for part in 0..cold.parts {
+            self.cold.store.write(key::steps(id, part), None);
         }
-        self.cold.steps_memory -= cold.memory();
         self.dirty.loaded += cold.memory();
         self.steps.put_all(self.tenant_of_job(number).id(), id, steps);
         self.notes.put_all(JobNotes {

@@ -16,7 +16,7 @@ use crate::jobs::live::Job;
 use crate::memory::BacklogSize;
 use crate::protocol::ids::{JobId, LogIndex, TenantId};
 use crate::protocol::query::LiveCounts;
-use crate::step::Step;
+use crate::step::{ColdSteps, Step};
 use crate::tenants::limit::JobLimits;
 
 /// The memory of the summary of a lane that has cold jobs, in bytes.
@@ -51,10 +51,10 @@ pub(crate) struct ColdTotals {
 }
 
 impl ColdTotals {
-    pub(super) fn of(job: &Job, steps: &[Step], size: BacklogSize) -> Self {
+    pub(super) fn of(job: &Job, steps: &[Step], cold: &ColdSteps, size: BacklogSize) -> Self {
         let mut jobs = LiveCounts::default();
         *jobs.of(job.state) = 1;
-        let quota_bytes = job.spec.bytes() + steps.iter().map(Step::bytes).sum::<usize>() as u64;
+        let quota_bytes = job.spec.bytes() + cold.bytes() + steps.iter().map(Step::bytes).sum::<usize>() as u64;
         Self {
             jobs,
             quota_bytes,

@@ -11,7 +11,7 @@ use super::key::Tag;
 use super::policy::Eviction;
 use super::record::Record;
 use super::required;
-use super::store::{Direction, MemoryColdStore};
+use super::store::MemoryColdStore;
 use crate::collections::refs::{JobRef, OrderRef};
 use crate::core::Core;
 use crate::level::Feature;
@@ -30,8 +30,9 @@ pub struct EvictingTwins {
 }
 
 /// A core and its simulated disk.
-pub(crate) struct Twin {
-    pub(crate) core: Core,
+pub struct Twin {
+    /// The state machine.
+    pub core: Core,
     rows: BTreeMap<RowKey, Row>,
     pub(super) cold: Arc<MemoryColdStore>,
     /// A checkpoint that has been taken but not written.
@@ -49,7 +50,8 @@ fn equal<T: PartialEq + Debug>(what: &str, expected: T, actual: T) -> Result<(),
 }
 
 impl Twin {
-    pub(crate) fn of(reference: &Core) -> Result<Self, String> {
+    /// Creates a replica of `reference`, which must have no cold jobs.
+    pub fn of(reference: &Core) -> Result<Self, String> {
         let rows = reference.rows();
         let mut core = Core::restore(rows.clone()).map_err(|error| error.0)?;
         core.jitter_seed = reference.jitter_seed;
@@ -82,7 +84,7 @@ impl Twin {
     }
 
     /// Writes the previous checkpoint and takes the next one.
-    pub(crate) fn advance_checkpoint(&mut self) {
+    pub fn advance_checkpoint(&mut self) {
         let changes = std::mem::take(&mut self.unwritten);
         for key in changes.deleted() {
             self.rows.remove(&key);
@@ -96,7 +98,8 @@ impl Twin {
         self.unwritten = self.core.take_changes();
     }
 
-    pub(crate) fn restart(&mut self) -> Result<(), String> {
+    /// Writes all changes, and restores the core from the disk.
+    pub fn restart(&mut self) -> Result<(), String> {
         self.advance_checkpoint();
         self.advance_checkpoint();
         let (jobs, others): (Vec<_>, Vec<_>) = self.rows.values().cloned().partition(|row| matches!(row, Row::Job(_)));
@@ -112,8 +115,8 @@ impl Twin {
     /// Returns the rows that the core would have if all its jobs were resident.
     fn all_rows(&self) -> BTreeMap<RowKey, Row> {
         let (mut rows, store) = (self.core.rows(), &self.core.cold.store);
-        for entry in store.scan(Tag::Record.range(), Direction::Ascending) {
-            let Record { row, notes, steps, .. } = required(store.decode(&required(entry).1));
+        for record in store.values(Tag::Record.range()) {
+            let Record { row, notes, steps, .. } = required(store.with_steps(required(record)));
             let (job, tenant) = (row.spec.id, row.tenant);
             rows.extend(steps.into_iter().map(|step| Row::Step(StepRow { job, tenant, step })));
             rows.extend(notes.progress.map(Row::Said));

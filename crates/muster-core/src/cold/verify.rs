@@ -114,7 +114,7 @@ impl Recount {
 
         let size = job.size_with(record.rows_memory());
         let (totals, levels) = self.lanes.entry(record.lane).or_default();
-        totals.add(ColdTotals::of(&job, &record.steps, size));
+        totals.add(ColdTotals::of(&job, &record.steps, &record.cold_steps, size));
         levels[level] += u64::from(entries.lane.is_some());
         for (id, _) in &entries.timers {
             *self.timers.entry(*id).or_default() += 1;
@@ -138,10 +138,11 @@ fn verify<'a>(
 ) -> Result<(), ColdError> {
     let corrupt = |detail: String| store.corrupt(detail);
     let lanes: BTreeMap<u64, &ColdLane> = lanes.map(|lane| (lane.number, lane)).collect();
-    let mut recount = Recount::default();
+    let (mut recount, mut parts) = (Recount::default(), 0);
     for entry in store.scan(Tag::Record.range(), Direction::Ascending) {
         let (key, value) = entry?;
         let record: Record = store.decode(&value)?;
+        parts += verify_steps(store, (record.row.spec.id, record.cold_steps))?;
         let entries = recount.add(&key, &record, summary, timers, lanes.get(&record.lane).copied());
         entries.and_then(|entries| visit(&record, &entries)).map_err(corrupt)?;
     }
@@ -154,7 +155,10 @@ fn verify<'a>(
     recount
         .indexes
         .insert(Tag::OrderHolder as u8, verify_held_orders(store)?);
-    verify_steps(store)?;
+    for summary in store.steps_summaries() {
+        parts += verify_steps(store, summary?)?;
+    }
+    same("parts of cold steps", checksum(store, Tag::Steps)?.entries, parts).map_err(corrupt)?;
     for tag in INDEXES {
         let counted = recount.indexes.remove(&(tag as u8)).unwrap_or_default();
         same(
@@ -180,18 +184,13 @@ fn verify_held_orders(store: &BufferedStore) -> Result<Checksum, ColdError> {
     Ok(holders)
 }
 
-/// Compares the cold steps of resident jobs with their summaries.
-fn verify_steps(store: &BufferedStore) -> Result<(), ColdError> {
-    let (mut parts, corrupt) = (0, |detail: String| store.corrupt(detail));
-    for summary in store.steps_summaries() {
-        let (job, stored) = summary?;
-        let (rows, mut counted) = (store.steps(job, stored.parts)?, ColdSteps::default());
-        counted.add(&rows.steps, rows.checkpoint.as_ref());
-        counted.parts = stored.parts;
-        same(&format!("the cold steps of job {job}"), stored, counted).map_err(corrupt)?;
-        parts += u64::from(stored.parts);
-    }
-    same("parts of cold steps", checksum(store, Tag::Steps)?.entries, parts).map_err(corrupt)
+/// Compares the cold steps of a job with their summary, and returns the number of their parts.
+fn verify_steps(store: &BufferedStore, (job, stored): (JobId, ColdSteps)) -> Result<u64, ColdError> {
+    let (rows, mut counted) = (store.steps(job, stored.parts)?, ColdSteps::default());
+    counted.add(&rows.steps, rows.checkpoint.as_ref());
+    counted.parts = stored.parts;
+    same("cold steps", (job, stored), (job, counted)).map_err(|detail| store.corrupt(detail))?;
+    Ok(stored.parts.into())
 }
 
 /// Returns the checksum of an index. The summary of an ordering key precedes its entries, and is compared with them.

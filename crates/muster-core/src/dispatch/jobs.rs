@@ -118,8 +118,12 @@ impl Core {
                     *waiting = waiting.saturating_add_signed(change);
                 }
             }
-            JobState::Blocked => lane.blocked = lane.blocked.saturating_add_signed(change as i32),
-            _ => {}
+            _ => {
+                kind.delayed = kind.delayed.saturating_add_signed(change);
+                if state == JobState::Blocked {
+                    lane.blocked = lane.blocked.saturating_add_signed(change as i32);
+                }
+            }
         }
     }
 

@@ -170,7 +170,7 @@ impl Core {
         self.dispatch.lane_of.insert(hash, number);
         self.queues[queue].lanes.push(number);
         if Shortage::of_mark(canary).is_some() {
-            self.dispatch.deferred.insert(number);
+            self.dispatch.deferred.insert((tenant, number));
         }
 
         self.dispatch.routes.get_mut(route).lanes += 1;
@@ -229,7 +229,7 @@ impl Core {
             return;
         };
         self.count_lane(&lane, -1);
-        self.dispatch.deferred.remove(&number);
+        self.dispatch.deferred.remove(&(lane.tenant, number));
         self.dispatch.routes.release(lane.route);
         self.release_kind(lane.tenant, lane.kind);
         let lanes = &mut self.queues[lane.queue].lanes;

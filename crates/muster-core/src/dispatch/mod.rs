@@ -47,7 +47,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::cold::ColdLane;
-use crate::collections::refs::{ClassRef, JobRef, LaneRef};
+use crate::collections::refs::{ClassRef, JobRef, LaneRef, TenantRef};
 use crate::collections::slab::Slab;
 use crate::collections::table::Table;
 use crate::core::Core;
@@ -82,7 +82,7 @@ pub(crate) struct Dispatch {
     /// The number of lanes (groups of similar jobs) that are in the wait list of a limiter.
     parked: u32,
     /// The lanes of deferred jobs.
-    pub(crate) deferred: BTreeSet<LaneRef>,
+    pub(crate) deferred: BTreeSet<(TenantRef, LaneRef)>,
     /// The available alert notification jobs and their lanes. It is used only by views.
     notifications: BTreeSet<(LaneRef, JobRef)>,
     routes: Routes,

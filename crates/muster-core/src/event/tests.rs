@@ -105,7 +105,7 @@ fn rejected_event_has_no_effect_and_can_be_retried() {
     let mut bed = Harness::new();
     bed.all(vec![set("one", &[], job(0)), set("two", &[], job(0))]);
     bed.enqueue(waiting(1, |_| {}));
-    // An awaited event may use twice the quota.
+    // An awaited event is rejected only if its own jobs exceed the quota.
     bed.jobs_max(1);
     assert!(matches!(
         publish(&mut bed, "a", "order-7"),

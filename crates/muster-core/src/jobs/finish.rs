@@ -37,6 +37,10 @@ impl Core {
         let (id, lane) = (job.spec.id, job.lane);
         let tenant = self.dispatch.lanes()[lane].tenant;
         let lane_before = self.before_change(lane);
+        if job.state == JobState::Blocked && std::mem::take(&mut job.cancel_asked) {
+            // This completes a postponed cancellation, in which no worker was asked to stop.
+            self.steps.orphans.remove(&id);
+        }
         let waited = job.state == JobState::Available;
         if waited {
             self.load_lane_front(lane, job.spec.priority);

@@ -217,6 +217,7 @@ impl Job {
                 Some(at) => (at, TimerKind::TimeOfDay),
                 None => (self.available_at, TimerKind::Due),
             },
+            JobState::Blocked if self.cancel_asked => return None,
             JobState::Blocked if self.awaits_event() => (self.waits_until()?, TimerKind::Event),
             JobState::Available | JobState::Blocked => (self.expires_at()?, TimerKind::Expiry),
             JobState::Running => (self.lease_ends(), TimerKind::Timeout),

@@ -93,7 +93,7 @@ pub(crate) struct Overhead {
 impl Core {
     /// Returns the memory that a tenant uses for one cause, or that all tenants do.
     #[inline]
-    fn charged(&self, cause: MemoryCause, tenant: Option<&Tenant>) -> u64 {
+    pub(super) fn charged(&self, cause: MemoryCause, tenant: Option<&Tenant>) -> u64 {
         let id = tenant.map(|tenant| tenant.row.id);
         let part = |totals: &TenantTotals| id.map_or(totals.total(), |id| totals.of(id));
         let (jobs, overhead, queues) = match tenant {

@@ -30,9 +30,9 @@ pub(crate) enum Claim {
     /// Work that has not been accepted yet.
     #[default]
     New,
-    /// Jobs that accepted work creates, and the diagnostics of accepted jobs.
+    /// Schedule runs, the children of steps, and the diagnostics of accepted jobs.
     Derived,
-    /// The waits that running jobs open.
+    /// The waits and the follow-up jobs of running jobs.
     Wait,
     /// Results, and everything that lets a waiting job start.
     Progress,
@@ -44,12 +44,15 @@ impl Claim {
         whole / 25 * (20 + self as u64)
     }
 
-    /// Returns how much a tenant may hold of the `room` that the other tenants have left. Accepted work gets nearly all
-    /// of it, because the others may have reduced the room since the work was accepted.
+    /// Returns how much a tenant may hold of the `room` that the other tenants have left. They may have reduced
+    /// it since the work was accepted, so such work may also use all but the last few percent of the `limit`.
     fn allowance(self, room: u64, limit: u64) -> u64 {
         match self {
             Self::New => allowance(room),
-            _ => (room - room / (16 << self as u64)).min(self.part_of(limit)),
+            _ => room
+                .saturating_sub(limit / 100 * (4 - self as u64))
+                .min(self.part_of(limit))
+                .max(self.part_of(room)),
         }
     }
 }
@@ -233,9 +236,12 @@ impl Core {
         let tenant = &self.tenants[number];
         let is_in_use = |kind: &KindRef| tenant.kinds[*kind].lanes > 0;
         let kinds = tenant.kinds.numbers();
-        spec.unique()
-            .is_some_and(|unique| matches!(unique.until, Until::For(_)) || self.is_key_held(number, spec))
-            || (tenant.queues.len() > FEW_NAMES && tenant.queues.get(&spec.queue).is_none())
+        spec.unique().is_some_and(|unique| {
+            matches!(unique.until, Until::For(_))
+                || self
+                    .key_holder(number, spec)
+                    .is_some_and(|holder| Some(holder) != spec.parent())
+        }) || (tenant.queues.len() > FEW_NAMES && tenant.queues.get(&spec.queue).is_none())
             || (!kinds.get(&spec.kind).is_some_and(is_in_use)
                 && kinds.values().copied().filter(is_in_use).nth(FEW_NAMES).is_some())
     }

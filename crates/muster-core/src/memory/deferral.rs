@@ -3,21 +3,29 @@
 //! A job with its own limit keys or labels needs a lane and limiters, which cannot be evicted. A deferred job is instead
 //! in a lane that it shares with all deferred jobs of its queue and kind, and that is not offered to workers.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 
 use super::Claim;
-use super::pacing::RECHECK_AFTER;
+use super::pacing::{PROGRESS_MIN, RECHECK_AFTER};
 use crate::cold::LOAD_BYTES_MAX;
-use crate::collections::refs::{JobRef, LaneRef, TenantRef};
+use crate::collections::refs::{JobRef, LaneRef, Position, TenantRef};
 use crate::core::Core;
 use crate::dispatch::Lane;
 use crate::jobs::job::Origin;
 use crate::jobs::live::Job;
 use crate::level::Feature;
+use crate::memory::MemoryCause;
+use crate::protocol::hash::digest;
 use crate::protocol::ids::{LogIndex, TenantId, Timestamp};
 
 /// The maximum number of jobs that one log entry releases, or defers instead of starting them.
 const MOVES_MAX: u32 = 1_000;
+/// The number of available jobs of a queue or kind that keeps its workers busy until the next log entry.
+const SUPPLY: u64 = 64;
+/// The number of jobs above which their lane is too small a part of their memory to defer them.
+const SHARERS_MAX: u32 = 8;
+/// The number of deferred lanes that are examined per log entry, on average.
+const LANES_PER_ENTRY: usize = 256;
 
 /// The limit for which a job is waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,19 +64,20 @@ impl Lane {
 }
 
 impl Core {
-    /// Defers a waiting job if that can save memory and its tenant has no room for `claim`.
+    /// Defers a waiting job if that can save memory and its tenant is short of it.
     #[inline]
-    pub(crate) fn defer_if_short(&mut self, number: JobRef, claim: Claim) {
+    pub(crate) fn defer_if_short(&mut self, number: JobRef) {
         let spec = &self.jobs[number].spec;
         let options = &spec.options;
         let needs_lane = !(options.limits.keys.is_empty()
             && options.required_labels.is_empty()
             && options.preferred_labels.is_empty());
-        if (needs_lane || (spec.origin == Origin::Cancel && spec.has_large_payload()))
+        if ((needs_lane && self.dispatch.lanes()[self.jobs[number].lane].jobs <= SHARERS_MAX)
+            || (spec.origin == Origin::Cancel && spec.has_large_payload()))
             && self.has(Feature::Pacing)
             && spec.sqs().is_none()
             && self.jobs[number].shortage().is_none()
-            && !self.has_room(self.tenant_of_job(number), claim)
+            && !self.has_room(self.tenant_of_job(number), Claim::Derived)
         {
             self.move_to_marked_lane(number, Shortage::Memory.mark());
         }
@@ -81,13 +90,23 @@ impl Core {
             return false;
         }
         let tenant = self.dispatch.lanes()[lane].tenant;
-        if !self.may_run_more(tenant) {
+        if !self.may_run_more(tenant) || !self.may_run_more_pinned(tenant) {
             self.pause_starts(tenant, RECHECK_AFTER);
             return true;
         }
-        self.tenants[tenant].backlog.size.growth > 0
-            && self.check_growth(tenant, Claim::Derived, 1).is_err()
-            && self.defer_first_start(tenant, lane)
+        !self.may_start_new_job(&self.dispatch.lanes()[lane]) && self.defer_first_start(tenant, lane)
+    }
+
+    /// Returns whether the backlog has room for the first attempt of a job, and for the started jobs to double their growth.
+    /// A kind without started jobs needs less, because those of other kinds may be waiting for it.
+    #[inline]
+    fn may_start_new_job(&self, lane: &Lane) -> bool {
+        let tenant = &self.tenants[lane.tenant];
+        let growth = tenant.backlog.size.growth;
+        growth == 0 || self.check_growth(lane.tenant, Claim::Progress, growth).is_ok() || {
+            let kind = &tenant.kinds[lane.kind];
+            kind.running + kind.delayed == 0 && self.check_growth(lane.tenant, Claim::New, 1).is_ok()
+        }
     }
 
     /// Defers the lane's next job unless it continues work that has started, and returns whether it must not start.
@@ -96,7 +115,7 @@ impl Core {
             return false;
         };
         let job = &self.jobs[number];
-        if job.started_at != 0 || job.spec.origin == Origin::Parent || job.spec.sqs().is_some() {
+        if job.started_at != 0 || job.charged().growth > 0 || job.spec.sqs().is_some() {
             return false;
         }
         if self.may_move_more() {
@@ -107,32 +126,62 @@ impl Core {
         true
     }
 
-    /// Returns available deferred jobs to their own lanes while their tenants have room. The lanes take turns.
+    /// Returns available deferred jobs to their own lanes while their tenants have room. Each log entry starts with a
+    /// different lane.
     pub(crate) fn release_deferred_jobs(&mut self) {
-        if self.dispatch.deferred.is_empty() {
+        let deferred = &self.dispatch.deferred;
+        if deferred.is_empty()
+            || !self
+                .entry
+                .index
+                .is_multiple_of(deferred.len().div_ceil(LANES_PER_ENTRY) as u64)
+        {
             return;
         }
-        let next = |lane: &LaneRef| Some((self.dispatch.lanes()[*lane].next(0)?, *lane));
-        let lanes: BTreeSet<_> = self.dispatch.deferred.iter().filter_map(next).collect();
-        let mut lanes: VecDeque<LaneRef> = lanes.into_iter().map(|(_, lane)| lane).collect();
-        while self.may_move_more()
-            && let Some(number) = lanes.pop_front()
+        let (mut lanes, mut waiting) = (Vec::new(), BTreeMap::<_, u64>::new());
+        for (number, lane) in deferred
+            .iter()
+            .map(|(_, number)| (*number, &self.dispatch.lanes()[*number]))
         {
+            lanes.extend(
+                lane.next(0)
+                    .map(|(turn, _)| (digest(&(self.entry.index, turn)), number)),
+            );
+            *waiting.entry((lane.tenant, lane.kind)).or_default() += lane.available() as u64;
+        }
+        lanes.sort_unstable();
+        for (_, number) in lanes {
             let lane = &self.dispatch.lanes()[number];
-            let (tenant, has_more) = (lane.tenant, lane.available() > 1);
-            if self.may_release_from(lane)
-                && let Some(job) = self.first_of(tenant, number)
-            {
+            let (tenant, of_kind) = (lane.tenant, waiting.entry((lane.tenant, lane.kind)).or_default());
+            let most = if lane.shortage() == Some(Shortage::Backlog) {
+                SUPPLY
+            } else {
+                MOVES_MAX.into()
+            };
+            for _ in 0..most.min(lane.available() as u64) {
+                let may_release = self.may_move_more() && self.may_release_from(number, *of_kind);
+                let Some(job) = may_release.then(|| self.first_of(tenant, number)).flatten() else {
+                    break;
+                };
                 self.move_counted(job, 0);
-                lanes.extend(has_more.then_some(number));
+                *of_kind -= 1;
             }
         }
     }
 
-    fn may_release_from(&self, lane: &Lane) -> bool {
-        self.has_room(lane.tenant, Claim::Progress)
-// This claim is smaller than the one that defers jobs, so that they do not move back and forth.
-&& (lane.shortage() == Some(Shortage::Memory) || self.check_growth(lane.tenant, Claim::New, 1).is_ok())
+    /// Returns whether the next job of a deferred lane may be released, given the number of `deferred` jobs of its kind.
+    /// Beyond its share, a tenant gets only as many as its workers need, so that the released jobs have room to finish.
+    fn may_release_from(&self, number: LaneRef, deferred: u64) -> bool {
+        let lane = &self.dispatch.lanes()[number];
+        let tenant = &self.tenants[lane.tenant];
+        if lane.shortage() == Some(Shortage::Backlog) && !self.may_start_new_job(lane) {
+            return false;
+        }
+        let supply = (tenant.kinds[lane.kind].available - deferred)
+            .min(self.queues[lane.queue].live.available - lane.available() as u64);
+        let has_few_lanes = self.charged(MemoryCause::Routing, Some(tenant)) <= PROGRESS_MIN;
+        self.has_room(lane.tenant, Claim::New)
+            || (supply < SUPPLY && (has_few_lanes || self.has_room(lane.tenant, Claim::Progress)))
     }
 
     fn may_move_more(&self) -> bool {
@@ -149,7 +198,7 @@ impl Core {
     pub(crate) fn next_deferral_check(&self) -> Option<Timestamp> {
         let mut lanes = self.dispatch.deferred.iter();
         lanes
-            .any(|lane| self.dispatch.lanes()[*lane].available() > 0)
+            .any(|(_, lane)| self.dispatch.lanes()[*lane].available() > 0)
             .then(|| self.meta.now.saturating_add(RECHECK_AFTER))
     }
 
@@ -161,10 +210,12 @@ impl Core {
         if self.are_starts_paused(TenantRef::of(tenant)) {
             return owner.live.available;
         }
-        let lanes = self.dispatch.deferred.iter().map(|lane| &self.dispatch.lanes()[*lane]);
-        lanes
-            .filter(|lane| lane.tenant.id() == tenant)
-            .map(|lane| lane.available() as u64)
+        let number = TenantRef::of(tenant);
+        let own = self
+            .dispatch
+            .deferred
+            .range((number, LaneRef::FIRST)..=(number, LaneRef::LAST));
+        own.map(|(_, lane)| self.dispatch.lanes()[*lane].available() as u64)
             .sum()
     }
 }

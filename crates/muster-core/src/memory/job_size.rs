@@ -9,11 +9,12 @@ use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, Origin};
 use crate::jobs::live::Job;
+use crate::level::Feature;
 use crate::protocol::ids::JobId;
 
 /// Jobs with a larger inline payload are pinned, so that one log entry cannot load gigabytes.
 const COLD_PAYLOAD_MAX: usize = 16 << 10;
-/// Jobs that are larger with their errors, notes and steps are pinned for the same reason.
+/// For the same reason, a larger job is evicted separately from its saved work, and is pinned if it is still larger.
 const COLD_JOB_MAX: u64 = 256 << 10;
 
 /// The size of a set of live jobs in bytes, which is the memory that they use while they are resident.
@@ -58,6 +59,8 @@ pub(crate) struct BacklogUse {
     pub(crate) saved_work: u64,
     /// The size of the running jobs that is not part of `pinned`.
     pub(crate) running: u64,
+    /// The part of `pinned` whose jobs are running.
+    pub(crate) running_pinned: u64,
 }
 
 impl BacklogUse {
@@ -71,6 +74,10 @@ impl BacklogUse {
             apply(&mut self.pinned, pinned);
             apply(&mut self.pinned_growth, pinned - u64::from(job.charged_spec));
             apply(&mut self.pinned_jobs, 1);
+            apply(
+                &mut self.running_pinned,
+                if job.is_charged_as_running { pinned } else { 0 },
+            );
         }
         if job.is_charged_as_running {
             apply(&mut self.running, size.total() - pinned);
@@ -139,7 +146,7 @@ impl Job {
     }
 
     /// Returns the size of the completed steps and the checkpoint if the job is pinned, and otherwise 0.
-    pub(crate) fn pinned_saved_work(&self) -> u64 {
+    fn pinned_saved_work(&self) -> u64 {
         self.rare.as_ref().map_or(0, |rare| rare.charged_saved_work)
     }
 
@@ -178,6 +185,24 @@ impl Core {
         self.count_pinned_lanes(tenant);
     }
 
+    /// Measures the pinned jobs again after the rules for pinning have changed.
+    pub(crate) fn recharge_pinned_jobs(&mut self) {
+        let pinned = self
+            .jobs
+            .iter()
+            .filter(|(_, job)| job.is_pinned)
+            .map(|(number, _)| number);
+        for number in pinned.collect::<Vec<_>>() {
+            self.recharge(number);
+        }
+    }
+
+    /// Returns the size of a job in bytes, or 0 if it is not resident.
+    pub fn resident_size(&self, job: JobId) -> u64 {
+        self.resident_number(job)
+            .map_or(0, |number| self.jobs[number].charged().total())
+    }
+
     /// Removes a finished job from the backlog.
     pub(crate) fn discharge(&mut self, tenant: TenantRef, job: &Job) {
         self.tenants[tenant].backlog.remove(job);
@@ -195,6 +220,15 @@ impl Core {
         self.notes.memory_of(job).1 + self.steps.memory_of(job).1
     }
 
+    /// Returns the size of the saved work that nodes may store separately from the job.
+    pub(crate) fn separate_saved_work(&self, job: &Job) -> u64 {
+        if job.is_pinned || job.charged().total() > COLD_JOB_MAX {
+            self.saved_work_of(job.spec.id)
+        } else {
+            0
+        }
+    }
+
     /// Returns a job's size and, if it is pinned, the size of its saved work.
     fn measure(&self, job: &Job) -> (BacklogSize, Option<u64>) {
         let spec = &job.spec;
@@ -208,7 +242,8 @@ impl Core {
             )
         });
         let size = job.size_with(rows + saved_work);
-        let is_large = size.total() > COLD_JOB_MAX || (spec.has_large_payload() && job.shortage().is_none());
+        let at_once = size.total() - if self.has(Feature::FullEviction) { saved_work } else { 0 };
+        let is_large = at_once > COLD_JOB_MAX || (spec.has_large_payload() && job.shortage().is_none());
         let is_pinned = is_large || is_waiter || job.awaits_event() || spec.is_anchored();
         (size, is_pinned.then_some(saved_work))
     }

@@ -9,8 +9,6 @@ mod accounts;
 mod backlog;
 mod budget;
 mod deferral;
-#[cfg(test)]
-mod isolation;
 mod job_size;
 mod pacing;
 

@@ -4,6 +4,7 @@
 //! starts wait at a quarter of the free memory, so that the results of the running jobs fit.
 
 use super::Claim;
+use crate::attempt::Attempts;
 use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobSpec};
@@ -11,11 +12,12 @@ use crate::legacy::Growth;
 use crate::level::Feature;
 use crate::memory::MemoryShortage;
 use crate::protocol::ids::{Millis, TenantId};
+use crate::protocol::reply::Event;
 use crate::protocol::reply::Refusal;
 use crate::step::Step;
 
 /// The memory that a tenant may use for running jobs even if none is free, and likewise for waits and schedule runs.
-const PROGRESS_MIN: u64 = 32 << 10;
+pub(super) const PROGRESS_MIN: u64 = 32 << 10;
 /// The size of loaded steps and copied events at which a log entry accepts no more of them.
 const BULK_BYTES_MAX: u64 = 16 << 20;
 /// The time after which delayed work is examined again, in case a limit was raised.
@@ -34,25 +36,44 @@ impl Core {
         running <= PROGRESS_MIN || running <= self.free_memory() / 4 || self.has_room(tenant, Claim::New)
     }
 
+    /// Returns whether a tenant's running pinned jobs leave room for more. Their payloads may be in files, but a checkpoint
+    /// needs all of them in memory if they finish together.
+    pub(super) fn may_run_more_pinned(&self, tenant: TenantRef) -> bool {
+        let limit = self.entry.memory.map_or(0, |budget| budget.limit);
+        let most = (limit / 4).max(BULK_BYTES_MAX);
+        self.backlog.running_pinned <= most || limit == 0 || self.tenants[tenant].backlog.running_pinned <= most / 16
+    }
+
     /// Checks that a running job may store a step, signal or checkpoint. The tenant's largest running job always has the
     /// memory, so that partly finished jobs cannot all wait for each other.
-    fn check_result(&self, number: JobRef, memory: u64) -> Result<(), Refusal> {
+    fn check_result(&mut self, number: JobRef, memory: u64) -> Result<(), Refusal> {
         let tenant = self.tenant_of_job(number);
         self.check_growth(tenant, Claim::Progress, memory)?;
-        let is_largest = || {
-            let own = self.running_jobs().filter(|job| self.tenant_of_job(*job) == tenant);
-            own.max_by_key(|job| {
-                (
-                    self.jobs[*job].charged().total() - self.jobs[*job].pinned_size(),
-                    self.jobs[*job].spec.id,
-                )
-            }) == Some(number)
-        };
         let running = self.tenants[tenant].backlog.running + memory;
         match self.check_claim(tenant, Claim::Progress, memory) {
-            Err(_) if running + memory <= self.free_memory().max(4 * PROGRESS_MIN) || is_largest() => Ok(()),
+            Err(_)
+                if running + memory <= self.free_memory().max(4 * PROGRESS_MIN) || self.is_largest_running(number) =>
+            {
+                Ok(())
+            }
             result => result,
         }
+    }
+
+    /// Returns whether a job was its tenant's largest running job when this log entry first needed to know.
+    fn is_largest_running(&mut self, number: JobRef) -> bool {
+        if self.entry.largest_running.is_empty() {
+            for job in self.running_jobs().collect::<Vec<_>>() {
+                let (tenant, job) = (self.tenant_of_job(job), &self.jobs[job]);
+                let own = (job.charged().total() - job.pinned_size(), job.spec.id);
+                let largest = self.entry.largest_running.entry(tenant).or_insert(own);
+                *largest = own.max(*largest);
+            }
+        }
+        self.entry
+            .largest_running
+            .get(&self.tenant_of_job(number))
+            .is_some_and(|(_, id)| *id == self.jobs[number].spec.id)
     }
 
     /// Checks that a job may store the result of a function. After a rejection, a failure of the attempt does not count.
@@ -65,7 +86,7 @@ impl Core {
         result
     }
 
-    pub(crate) fn check_signal(&self, number: JobRef, signal: &Step, is_awaited: bool) -> Result<(), Refusal> {
+    pub(crate) fn check_signal(&mut self, number: JobRef, signal: &Step, is_awaited: bool) -> Result<(), Refusal> {
         let tenant = self.tenant_of_job(number);
         if !is_awaited {
             self.check_optional_growth(tenant, signal.memory())?;
@@ -79,7 +100,7 @@ impl Core {
         }
     }
 
-    pub(crate) fn has_room_for_checkpoint(&self, number: JobRef, more: u64) -> bool {
+    pub(crate) fn has_room_for_checkpoint(&mut self, number: JobRef, more: u64) -> bool {
         if self.has(Feature::Pacing) {
             self.check_result(number, more).is_ok()
         } else {
@@ -90,7 +111,7 @@ impl Core {
     /// Checks that a job may open waits that use `memory` bytes and receive `events` bytes at once. `pins` is true if the job
     /// will wait for an event.
     pub(crate) fn check_waits_fit(
-        &self,
+        &mut self,
         number: JobRef,
         memory: u64,
         events: usize,
@@ -104,18 +125,18 @@ impl Core {
                 self.check_step_memory(number, events, all)
             };
         }
-        let is_pinned = pins || job.is_pinned || job.spec.pins_job_of(job.charged().total() + all);
+        let pinned = job.charged().total() - self.saved_work_of(job.spec.id) + memory;
+        let is_pinned = pins || job.is_pinned || job.spec.pins_job_of(pinned);
         if is_pinned && self.tenants[tenant].backlog.pinned_growth > PROGRESS_MIN {
-            let pinned = job.charged().total() - self.saved_work_of(job.spec.id) + memory;
             self.check_claim(tenant, Claim::Wait, pinned - job.pinned_size())?;
         }
         self.check_result(number, all)
     }
 
     /// Runs `admit` for the jobs that a running job creates.
-    pub(crate) fn as_children_of<T>(&mut self, parent: JobRef, admit: impl FnOnce(&mut Self) -> T) -> T {
+    pub(crate) fn as_children_of<T>(&mut self, parent: JobRef, claim: Claim, admit: impl FnOnce(&mut Self) -> T) -> T {
         if self.has(Feature::Pacing) {
-            self.with_claim(Claim::Derived, admit)
+            self.with_claim(claim, admit)
         } else {
             self.as_growth_of(parent, admit)
         }
@@ -174,13 +195,31 @@ impl Core {
         if !self.has(Feature::Pacing) {
             return;
         }
-        self.defer_if_short(number, Claim::Derived);
         let job = &self.jobs[number];
-        // The attempts of an SQS message determine its receive count.
-        if job.is_pinned && job.spec.sqs().is_none() && !self.has_room(self.tenant_of_job(number), Claim::Derived) {
+        // Receive counts, cleanup jobs of replays and retries on the stable build depend on the attempts.
+        let needs_attempts =
+            job.spec.sqs().is_some() || job.spec.is_replay() || self.dispatch.lanes()[job.lane].canary != 0;
+        self.defer_if_short(number);
+        let job = &self.jobs[number];
+        if job.is_pinned && !self.has_room(self.tenant_of_job(number), Claim::Derived) {
+            let last = job
+                .rare
+                .as_ref()
+                .and_then(|rare| rare.past.last())
+                .filter(|_| !needs_attempts);
+            self.entry.events.extend(last.map(|last| Event::AttemptDiscarded {
+                lease: last.lease,
+                end: last.end,
+            }));
             self.notes.forget_diagnostics(job.spec.id);
             self.change_rare_fields(number, |rare| {
-                (rare.error, rare.past) = Default::default();
+                rare.error = None;
+                if !needs_attempts {
+                    rare.past = Attempts::default();
+                }
+                for attempt in &mut rare.past.kept {
+                    (attempt.error.message, attempt.error.details) = Default::default();
+                }
                 if let Some(returned) = &mut rare.returned {
                     returned.why = JobError::default();
                 }
@@ -189,12 +228,13 @@ impl Core {
         }
     }
 
-    /// Counts `bytes` that a small command makes the node load or copy. Fails if the log entry has reached its limit of them.
+    /// Counts `bytes` that a small command makes the node load or copy. Fails if the log entry has reached its limit of them,
+    /// except for each tenant's first command.
     pub(crate) fn admit_bulk(&mut self, tenant: TenantRef, bytes: u64) -> Result<(), Refusal> {
         if bytes <= PROGRESS_MIN / 8 || !self.has(Feature::Pacing) {
             return Ok(());
         }
-        if self.is_entry_full() {
+        if !self.entry.bulk_tenants.insert(tenant) && self.is_entry_full() {
             return Err(Refusal::MemoryFull(Box::new(MemoryShortage {
                 tenant: self.tenants[tenant].row.name.clone(),
                 held: self.entry.bulk_bytes,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::attempt::AttemptEnd;
 use crate::audit::AuditRecord;
 use crate::batch::BatchChanged;
 use crate::cluster::{ClusterRefusal, NodeState};
@@ -546,6 +547,13 @@ pub enum Event {
     Published(Arc<Published>),
     /// A step was stored, opened or completed, or a signal arrived. If a job resumes, its change of state follows.
     StepChanged(Box<StepRow>),
+    /// A job has discarded the record of the attempt that just ended, because its tenant is short of memory.
+    AttemptDiscarded {
+        /// The attempt's lease.
+        lease: LeaseId,
+        /// How the attempt ended.
+        end: AttemptEnd,
+    },
 }
 
 /// The outcome of one scheduled time (tick) of a schedule, or of several ticks with the same outcome.

@@ -53,7 +53,7 @@ impl Core {
                 && (self.steps.parents_of(job).next().is_none()
                     || self
                         .resident_number(job)
-                        .is_some_and(|job| self.jobs[job].awaits_cancellation()));
+                        .is_none_or(|job| self.jobs[job].awaits_cancellation()));
             holds(is_orphan, || format!("job {job} is not an orphan"))?;
         }
         self.jobs.iter().try_for_each(|(number, _)| self.check_steps_of(number))

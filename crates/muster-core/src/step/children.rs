@@ -11,6 +11,7 @@ use crate::core::Core;
 use crate::jobs::job::{JobError, JobRow, JobSpec, JobState, OrderingKey, OrderingPolicy};
 use crate::jobs::order::NO_ORDER;
 use crate::level::Feature;
+use crate::memory::Claim;
 use crate::protocol::ids::{JobId, Name};
 use crate::protocol::reply::Refusal;
 use crate::ranges::{CHILD_DEPTH_MAX, STEPS_BYTES_MAX};
@@ -97,7 +98,7 @@ impl Core {
             check_options(child)?;
         }
         let refusal = if self.has(Feature::Pacing) || children.iter().all(|child| child.owning_parent().is_none()) {
-            self.as_children_of(parent, |core| core.first_refusal(children, None))
+            self.as_children_of(parent, Claim::Derived, |core| core.first_refusal(children, None))
         } else {
             self.first_refusal(children, None)
         };

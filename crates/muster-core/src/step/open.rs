@@ -134,7 +134,7 @@ impl Core {
     }
 
     /// Checks the limits on the job's steps, on memory and on the waiters for each event.
-    fn check_new_steps(&self, number: JobRef, planned: &[PlannedStep]) -> Result<(), Refusal> {
+    fn check_new_steps(&mut self, number: JobRef, planned: &[PlannedStep]) -> Result<(), Refusal> {
         let steps = || planned.iter().map(|planned| &planned.step);
         self.check_step_limits(self.jobs[number].spec.id, planned.len(), steps().map(Step::bytes).sum())?;
         let tenant = self.tenants[self.tenant_of_job(number)].row.id;

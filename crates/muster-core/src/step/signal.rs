@@ -30,7 +30,7 @@ impl Core {
         let (_, state, _) = known.ok_or(Refusal::UnknownJob(job))?;
         let number = self.live_number(job).ok_or(Refusal::JobFinished { job, state })?;
         if self.jobs[number].run.is_none() && self.steps.totals(job).last_index != self.entry.index {
-            self.admit_bulk(tenant, self.jobs[number].pinned_saved_work())?;
+            self.admit_bulk(tenant, self.separate_saved_work(&self.jobs[number]))?;
         }
         self.load_steps(number);
         if let Some(number) = signal.find_in(self.steps.of(job))? {

@@ -78,7 +78,7 @@ impl Totals {
     }
 }
 
-/// The summary of the completed steps and the checkpoint that have been evicted from a resident job.
+/// The summary of the completed steps and the checkpoint that are stored separately from their job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ColdSteps {
     /// The number of values in which the rows are stored.
@@ -96,6 +96,10 @@ impl ColdSteps {
         }
         self.totals.completed_memory += checkpoint.map_or(0, JobCheckpointRow::memory) as usize;
         self.memory() - before
+    }
+
+    pub(crate) fn last_index(&self) -> LogIndex {
+        self.totals.last_index
     }
 
     pub(crate) fn memory(&self) -> u64 {

@@ -26,6 +26,8 @@ pub(crate) struct Kind {
     pub(crate) gate: Option<GateRef>,
     pub(crate) running: u64,
     pub(crate) available: u64,
+    /// The number of scheduled, retrying and blocked jobs.
+    pub(crate) delayed: u64,
     pub(crate) dirty: bool,
 }
 
@@ -51,6 +53,7 @@ impl Kinds {
             gate: None,
             running: 0,
             available: 0,
+            delayed: 0,
             dirty: false,
         };
         let number = if let Some(free) = self.free.pop() {

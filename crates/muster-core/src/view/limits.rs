@@ -120,7 +120,7 @@ impl Core {
             } else {
                 gate.shut_until
             },
-            throttled_until: gate.throttled_until,
+            throttled_until: gate.reported_throttle(),
             waiters: self.first_jobs(self.lanes_blocked_by(gate).into_iter(), limit),
             too_costly: self.first_jobs(over_burst, limit),
         })

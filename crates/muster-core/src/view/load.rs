@@ -131,14 +131,14 @@ impl Core {
             self.gates_of(lane)
                 .map(|(gate, cost)| (&self.dispatch.gates()[gate], cost))
         };
-        let limits = gates().filter(|(gate, _)| !gate.limit.is_none() || gate.throttled_until != 0);
+        let limits = gates().filter(|(gate, _)| !gate.limit.is_none() || gate.reported_throttle() != 0);
         let limits = limits.map(|(gate, cost)| LaneLimit {
             level: gate.key.level,
             name: gate.key.name.clone(),
             concurrency: gate.limit.concurrency,
             rate: gate.limit.rate,
             cost,
-            throttled: gate.throttled_until != 0,
+            throttled: gate.reported_throttle() != 0,
         });
         let classes = lane.classes.iter().map(|class| &self.dispatch.classes()[*class]);
         let draining = !lane.classes.is_empty()

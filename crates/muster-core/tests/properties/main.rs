@@ -13,6 +13,7 @@ mod checked;
 mod effort;
 mod fairness;
 mod ideal;
+mod isolation;
 mod mixed;
 mod model;
 mod plain;

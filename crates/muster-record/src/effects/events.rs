@@ -17,9 +17,7 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
         Event::Assigned(assignment) => granted(effects, assignment),
         Event::LeaseRevoked { job, lease, .. } => {
             // One command can end a lease in several ways, and only the stored attempt shows which.
-            let end = rows
-                .end_of(*job, *lease)
-                .or_else(|| inferred_end(&*rows.of(*job)?, *lease).filter(|_| core.has(Feature::Pacing)));
+            let end = rows.end_of(*job, *lease);
             let (job, fence) = ((*job).into(), lease.fence());
             let why = match (cause.why, end) {
                 _ if lease.index > cause.received => How::Preempted,
@@ -142,6 +140,7 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
         | Event::SessionOpened { .. }
         | Event::LimitClosed { .. }
         | Event::OrderHeld { .. }
+        | Event::AttemptDiscarded { .. }
         | Event::NodeChanged { .. }
         | Event::MembershipChange
         | Event::ProgressMade { .. }
@@ -160,22 +159,6 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
         Event::BatchChanged(changed) => effects.extend(batches_and_events::batch_changed(changed)),
         Event::Ticked(ticked) => ticked_effects(effects, core, ticked),
     }
-}
-
-/// Infers how a revoked attempt ended if the job has dropped its attempts. Returns `None` for a failure.
-///
-/// The row does not distinguish a first crash that follows a hand-back from a suspect that has not started.
-fn inferred_end(row: &JobRow, lease: LeaseId) -> Option<AttemptEnd> {
-    let returns = row.returned.as_ref()?.times;
-    let is_unconfirmed = row.suspect.is_some_and(|suspect| match suspect.confirmed {
-        Some(confirmed) => confirmed != lease,
-        None => row.crashes > 1 || returns > 1,
-    });
-    Some(match row.state {
-        state if is_unconfirmed && state != JobState::Retrying => AttemptEnd::WorkerLeft,
-        JobState::Scheduled => AttemptEnd::Snoozed,
-        _ => AttemptEnd::Crashed,
-    })
 }
 
 /// Records the outcome of one scheduled time of a schedule, and any job that it enqueued. Such a job is created by the

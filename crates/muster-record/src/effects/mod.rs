@@ -179,6 +179,8 @@ pub fn done(row: &JobRow) -> u64 {
 
 /// Looks up job rows after an entry, including the jobs that the entry finished.
 struct Rows<'a> {
+    /// The attempts that ended in the entry and that their jobs have discarded.
+    discarded: BTreeMap<LeaseId, AttemptEnd>,
     core: &'a Core,
     ended: BTreeMap<JobId, &'a Arc<JobRow>>,
 }
@@ -189,7 +191,12 @@ impl<'a> Rows<'a> {
             Event::JobEnded(row) => Some((row.spec.id, row)),
             _ => None,
         });
+        let discarded = applied.events.iter().filter_map(|event| match event {
+            Event::AttemptDiscarded { lease, end } => Some((*lease, *end)),
+            _ => None,
+        });
         Self {
+            discarded: discarded.collect(),
             core,
             ended: ended.collect(),
         }
@@ -200,8 +207,11 @@ impl<'a> Rows<'a> {
         live.or_else(|| self.ended.get(&job).copied().cloned())
     }
 
-    /// Returns how an attempt ended, unless the job has dropped its attempts to save memory.
+    /// Returns how an attempt ended.
     fn end_of(&self, job: JobId, lease: LeaseId) -> Option<AttemptEnd> {
+        if let Some(end) = self.discarded.get(&lease) {
+            return Some(*end);
+        }
         let row = self.of(job)?;
         let attempt = row.past.kept.iter().rfind(|attempt| attempt.lease == lease)?;
         Some(attempt.end)

@@ -10,7 +10,10 @@
 
 use std::time::Duration;
 
-use muster_core::{ClusterRefusal, JobId, JobState, LeaseId, LimitSelector, Name, NodeId, Refusal, Right, Role};
+use muster_core::{
+    BacklogShortage, ClusterRefusal, JobId, JobState, LeaseId, LimitSelector, MemoryShortage, Name, NodeId, Refusal,
+    Right, Role,
+};
 use muster_raft::{ReadError, Waits};
 
 use super::declare::errors;
@@ -333,12 +336,20 @@ errors! {
             "not done: live jobs use {used} of the {limit} bytes that memory_limit leaves for them; new jobs are accepted when others \
              have finished"
         ) facts(value = used, limit = limit) retry(*retry_after);
+        StepAwaitsMemory(memory: Box<MemoryShortage>) => ("{memory}") facts(
+            tenant = memory.tenant, held = memory.held, wanted = memory.wanted, allowed = memory.allowed, free = memory.free,
+            limit = memory.limit, paced = true
+        ) retry(RETRY_LATER);
         @[Refused(Refusal::MemoryFull(memory))] facts(
             tenant = memory.tenant, held = memory.held, wanted = memory.wanted, allowed = memory.allowed, free = memory.free,
             limit = memory.limit
         ) retry(RETRY_LATER);
     }
     BacklogFull "BACKLOG_FULL" ResourceExhausted {
+        StepAwaitsBacklog(backlog: Box<BacklogShortage>) => ("{backlog}") facts(
+            tenant = backlog.tenant, held = backlog.held, wanted = backlog.wanted, allowed = backlog.allowed, limit = backlog.limit,
+            paced = true
+        ) retry(RETRY_LATER);
         @[Refused(Refusal::BacklogFull(backlog))] facts(
             tenant = backlog.tenant, held = backlog.held, wanted = backlog.wanted, allowed = backlog.allowed, limit = backlog.limit
         ) retry(RETRY_LATER);

@@ -1,7 +1,7 @@
 //! I31: an accepted job never exceeds its tenant's quota of jobs, bytes or enqueue rate. Checked against a recount at
 //! every acceptance in the log. A job's first child since one of its waits completed is exempt, and so is its first
 //! attached child. The recount of bytes includes only the steps that completed in the job itself. Follow-up jobs
-//! may use twice the quota. So may the jobs of events, because the history does not record whether an event was awaited.
+//! are exempt. So are the jobs of events, because the history does not record whether an event was awaited.
 
 use std::collections::{HashMap, HashSet};
 
@@ -49,9 +49,8 @@ impl Window {
     }
 }
 
-fn quota_factor(job: &AcceptedJob) -> u64 {
-    let is_derived = matches!(job.origin, Origin::Parent | Origin::Event) && job.redrives.is_none();
-    1 + u64::from(is_derived && job.extras.parent_step.is_none())
+fn is_derived(job: &AcceptedJob) -> bool {
+    matches!(job.origin, Origin::Parent | Origin::Event) && job.redrives.is_none() && job.extras.parent_step.is_none()
 }
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
@@ -124,8 +123,11 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     {
                         continue;
                     }
+                    if is_derived(job) {
+                        continue;
+                    }
                     findings.count_checked(1);
-                    let within = |used: u64, max: u64| max == 0 || used <= max.saturating_mul(quota_factor(job));
+                    let within = |used: u64, max: u64| max == 0 || used <= max;
                     if !within(tenant.jobs, quota.jobs_max) || !within(tenant.bytes, quota.bytes_max) || !in_time {
                         findings.add_violation([entry.line], || {
                             format!(
@@ -226,20 +228,13 @@ mod tests {
     }
 
     #[test]
-    fn follow_up_jobs_may_use_twice_the_quota() {
+    fn follow_up_jobs_may_exceed_the_quota() {
         let entry = |origin, count: u128| {
             let jobs = (9..9 + count).map(|job| accepted_as(id(job), |job| job.origin = origin));
             applied(20, std::iter::once(quota(1, 0, 0)).chain(jobs).collect())
         };
         accept(check, &|history| history.push(entry(Origin::Parent, 2)));
-        assert_detects(
-            check,
-            &[
-                &|history| history.push(entry(Origin::Parent, 3)),
-                &|history| history.push(entry(Origin::Event, 3)),
-                &|history| history.push(entry(Origin::Schedule, 2)),
-            ],
-        );
+        assert_detects(check, &[&|history| history.push(entry(Origin::Schedule, 2))]);
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 Effect::Quota { tenant, quota } => {
                     has_quota.insert(tenant, *quota != Quota::default());
                 }
-                // A full cluster or quota postpones the parent. Children that can never fit the quota fail it.
+                // A full cluster postpones the parent. Children that can never fit the quota fail it.
                 Effect::ChildrenRejected {
                     job,
                     how,

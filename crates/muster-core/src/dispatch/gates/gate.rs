@@ -70,7 +70,8 @@ pub(crate) struct Gate {
     pub(crate) shut_for: Option<JobId>,
     /// The lane of the job `shut_for` while that job is cold.
     pub(crate) shut_lane: Option<LaneRef>,
-    /// The time until which the limiter blocks all jobs because a worker reported that it was throttled, or 0.
+    /// The time until which the limiter blocks all jobs because a worker reported that it was throttled, or
+    /// because its tenant's starts are paced; otherwise 0.
     pub(crate) throttled_until: Timestamp,
     /// The reason why an operator paused the kind or suspended the tenant. A queue stores its own pause state instead.
     pub(crate) paused: Option<Name>,
@@ -117,6 +118,15 @@ impl Gate {
             wait_list: WaitList::default(),
             dirty: false,
             written: false,
+        }
+    }
+
+    /// Returns the time until which a worker has throttled this limit key, or 0.
+    pub(crate) fn reported_throttle(&self) -> Timestamp {
+        if self.key.level == LimitLevel::Key {
+            self.throttled_until
+        } else {
+            0
         }
     }
 

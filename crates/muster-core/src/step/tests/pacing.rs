@@ -14,7 +14,7 @@ fn shortage_of(bed: &Harness, job: u128) -> Option<Shortage> {
 fn result_of_a_child_is_stored_while_memory_is_exhausted() {
     let mut bed = running(job(1));
     bed.call(1, "large", job(2));
-    bed.memory_limit = 1;
+    bed.memory_limit = 100;
     bed.end(
         2,
         AttemptOutcome::Succeeded {
@@ -29,7 +29,7 @@ fn largest_running_job_finishes_while_the_others_wait_without_using_an_attempt()
     let (mut bed, result) = (running(job(1)), "x".repeat(100_000));
     bed.enqueue(job(2));
     bed.keep(1, "a", &result);
-    bed.memory_limit = 1;
+    bed.memory_limit = 100;
     assert!(error_of(bed.keep(2, "a", &result)).contains("memory_limit"));
     assert_eq!(bed.end(2, failed(true, 0)), ReportReply::Accepted(JobState::Scheduled));
     bed.tick();
@@ -49,19 +49,17 @@ fn largest_running_job_finishes_while_the_others_wait_without_using_an_attempt()
 }
 
 #[test]
-fn deferred_follow_up_keeps_its_limit_key_and_starts_once_there_is_memory() {
+fn deferred_follow_ups_run_in_order_under_their_limit_key_without_any_free_memory() {
     let mut bed = running(job(1));
     bed.limit(LimitLevel::Key, "*", None, 1);
-    bed.memory_limit = 1;
-    let children = [2, 3].map(|id| with_keys(job(id), &["user"])).to_vec();
+    bed.memory_limit = 100;
+    let children = (2..80).map(|id| with_keys(job(id), &["user"])).collect();
     assert_eq!(
         bed.end(1, with_children(children)),
         ReportReply::Accepted(JobState::Succeeded)
     );
-    assert_eq!(shortage_of(&bed, 3), Some(Shortage::Memory));
-    bed.memory_limit = 1 << 20;
-    bed.tick();
-    assert_eq!(bed.run_one_by_one(), [2, 3]);
+    assert_eq!(shortage_of(&bed, 79), Some(Shortage::Memory));
+    assert_eq!(bed.run_one_by_one(), (2..80).collect::<Vec<_>>());
 }
 
 #[test]
@@ -109,4 +107,19 @@ fn cancellation_of_jobs_with_large_steps_spans_log_entries_in_which_they_cannot_
         (bed.ended(10).state, bed.ended(10).steps.len()),
         (JobState::Cancelled, 9)
     );
+}
+
+#[test]
+fn job_with_large_steps_needs_no_memory_while_it_waits() {
+    let mut bed = running_at(FOURTH_RELEASE, job(1));
+    for name in ["a", "b"] {
+        bed.keep(1, name, &"x".repeat(150_000));
+    }
+    bed.sleep(1, "nap", 10);
+    assert_eq!(bed.core.evictable_memory(), 0);
+    bed.one(Command::SetLevel { level: LEVEL_MAX });
+    assert_eq!(bed.core.evictable_memory(), bed.core.backlog_bytes());
+    bed.send(1, "go", "id", "data");
+    bed.tick();
+    assert_eq!(bed.step_names(1), ["a", "b", "nap", "go"]);
 }

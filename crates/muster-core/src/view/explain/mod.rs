@@ -181,7 +181,7 @@ impl Core {
         let now = self.meta.now;
         let (cause, opens_at) = if gate.exceeds_burst(cost) {
             (LimitCause::TooCostly, 0)
-        } else if gate.throttled_until > gate.shut_until && gate.key.level == LimitLevel::Key {
+        } else if gate.reported_throttle() > gate.shut_until {
             (LimitCause::Throttled, gate.throttled_until)
         } else if gate.shut_until > 0 {
             (LimitCause::Rate, gate.shut_until)

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use muster_core::*;
+
 use super::handlers::{Action, after_rejected_wait, next_action};
 use super::scenario::{event, schedule};
-use crate::cold::Twin;
-use crate::testing::{hello, job};
-use crate::*;
+use crate::plain::{plain_job, plain_session};
 
 pub(super) const LIMIT: u64 = 2 << 20;
 pub(super) const DAY: Millis = 24 * 3_600_000;
@@ -68,7 +68,7 @@ impl Cluster {
                 QUIET.into(),
                 JobSpec {
                     tenant: QUIET.into(),
-                    ..job(0)
+                    ..plain_job(JobId(0))
                 },
             ),
         ]);
@@ -92,7 +92,7 @@ impl Cluster {
                 "{what} ({:?}, {:?}, {:?})",
                 core.memory_by_cause(NOISY_ID),
                 core.live(),
-                core.backlog.size
+                core.backlog_bytes()
             ));
         }
     }
@@ -133,7 +133,7 @@ impl Cluster {
                 Event::Assigned(run) => drop(self.running.insert(run.lease, *run)),
                 Event::JobEnded(row) if row.state == JobState::Dead => self.to_redrive.push(row),
                 Event::StepChanged(row) if row.step.is_pending() && row.step.signal_number() != 0 => {
-                    self.to_signal.push(row.job)
+                    self.to_signal.push(row.job);
                 }
                 _ => {}
             }
@@ -142,7 +142,7 @@ impl Cluster {
     }
 
     fn start_worker(&mut self, session: u128, tenant: &str) {
-        let mut spec = hello(session, self.core().meta().applied);
+        let mut spec = plain_session(SessionId(session), 1);
         (spec.class.tenants, spec.class.kinds) = (vec![tenant.into()], vec![KindVersions::any()]);
         let credit_total = *self.credits.entry(spec.session).or_insert(SLOTS);
         let report = Command::Report {
@@ -229,7 +229,7 @@ impl Cluster {
             commands.push(Command::Enqueue(Box::new(JobSpec {
                 tenant: QUIET.into(),
                 kind: kind.into(),
-                ..job(self.mint().0)
+                ..plain_job(self.mint())
             })));
         }
         self.apply(commands);
@@ -322,7 +322,7 @@ impl Cluster {
         (self.now, self.to_redrive) = (self.now + DAY, dead);
         self.drain();
         self.require(self.noisy().totals.failures == failures, "a limit failed an attempt");
-        let enqueue = Command::Enqueue(job(self.mint().0).into());
+        let enqueue = Command::Enqueue(plain_job(self.mint()).into());
         let is_accepted = !is_refused(&self.apply(vec![enqueue])[0]);
         self.require(is_accepted && !self.is_overdrawn, "the noisy tenant has not recovered");
     }
@@ -333,7 +333,11 @@ impl Cluster {
             self.wake_and_redrive();
             self.round();
             let noisy = self.noisy();
-            if noisy.live.total() + self.core().schedules.owned.waiting.total() == 0 && self.to_redrive.is_empty() {
+            let schedules = || self.core().schedules_after(NOISY_ID, &"".into(), usize::MAX);
+            if noisy.live.total() == 0
+                && self.to_redrive.is_empty()
+                && schedules().iter().all(|view| view.ticks.waiting.is_empty())
+            {
                 return;
             }
             stalled = if noisy.totals.succeeded > finished {

@@ -1,9 +1,9 @@
 //! The handlers of the simulated workers. A job's kind names its handler.
 
 use bytes::Bytes;
+use muster_core::*;
 
-use crate::testing::{job, snoozed, with_children, with_keys};
-use crate::*;
+use crate::plain::plain_job;
 
 /// Each kind other than `plain` and `follow` stores a step, waits as its name says, and stores another step.
 pub(super) const KINDS: [&str; 7] = ["plain", "follow", "sleep", "event", "signal", "child", "grandchild"];
@@ -16,8 +16,19 @@ pub(super) enum Action {
     End(AttemptOutcome),
 }
 
+pub(super) fn with_limit_key(mut spec: JobSpec, key: JobId) -> JobSpec {
+    spec.options.limits.keys = vec![LimitKey {
+        key: key.to_string().into(),
+        cost: 1,
+    }];
+    spec
+}
+
 pub(super) fn after_rejected_wait() -> AttemptOutcome {
-    snoozed(1_000)
+    AttemptOutcome::Snoozed {
+        delay: 1_000,
+        why: JobError::default(),
+    }
 }
 
 /// Returns the next action of a running job that has these steps. `id` is unused so far.
@@ -25,13 +36,18 @@ pub(super) fn next_action(run: &Assignment, steps: &[Step], id: JobId) -> Action
     let (tenant, own, lease) = (run.spec.tenant.clone(), run.spec.id, run.lease);
     let child = |id: JobId, kind: &str| JobSpec {
         kind: kind.into(),
-        ..with_keys(job(id.0), &[&id.to_string()])
+        ..with_limit_key(plain_job(id), id)
     };
     let done = Action::End(AttemptOutcome::Succeeded {
         result: Bytes::from_static(&[0; 300]),
     });
     let (wait, children) = match &*run.spec.kind {
-        "follow" => return Action::End(with_children(vec![child(id, "plain"), child(id.redriven(), "plain")])),
+        "follow" => {
+            return Action::End(AttemptOutcome::SucceededWith {
+                result: Bytes::new(),
+                children: vec![child(id, "plain"), child(id.redriven(), "plain")],
+            });
+        }
         "sleep" => (NewWait::Sleep(1_000), vec![]),
         "event" => (
             NewWait::Event {

@@ -10,7 +10,7 @@ mod scenario;
 
 use scenario::{Container, Incident, Scenario, Source, Trait};
 
-use crate::{FOURTH_RELEASE, LEVEL_MAX};
+use muster_core::{FOURTH_RELEASE, LEVEL_MAX};
 
 fn scenario(container: Container, traits: &[Trait], kind: &'static str, incident: Incident) -> Scenario {
     Scenario {
@@ -77,14 +77,8 @@ fn waiters_for_one_event_fill_the_share() {
     assert_fixed(&scenario(Container::Waiters, &[], "plain", Incident::None));
 }
 
-/// `MUSTER_CASES` scales the number of scenarios, as it does for the property tests.
 #[test]
-#[allow(
-    clippy::disallowed_methods,
-    reason = "the number of cases, not the core, depends on the process"
-)]
 fn no_tenant_can_stop_another_or_itself() {
-    let cases: u64 = std::env::var("MUSTER_CASES").map_or(1_000, |cases| cases.parse().unwrap());
     let violation = |seed| {
         let scenario = Scenario::generate(seed);
         let mut cluster = scenario.cluster(LEVEL_MAX);
@@ -92,6 +86,6 @@ fn no_tenant_can_stop_another_or_itself() {
         cluster.recover();
         Some(format!("seed {seed}: {} in {scenario:?}", cluster.violation?))
     };
-    let violations: Vec<String> = (0..cases / 25).filter_map(violation).collect();
+    let violations: Vec<String> = (0..u64::from(crate::cases(24))).filter_map(violation).collect();
     assert!(violations.is_empty(), "{}", violations.join("\n"));
 }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use muster_core::*;
+
 use super::cluster::{Cluster, DAY, LIMIT, NOISY};
-use super::handlers::KINDS;
-use crate::protocol::hash::digest;
-use crate::testing::{job, rule, with_keys};
-use crate::*;
+use super::handlers::{KINDS, with_limit_key};
+use crate::plain::plain_job;
 
 /// The number of commands after which filling stops. Their ordering keys alone exceed the memory.
 const COMMANDS_MAX: usize = 8_000;
@@ -83,7 +83,7 @@ pub(super) fn schedule(name: Name, job: JobSpec) -> Command {
 pub(super) fn event(id: JobId, key: Name, keep_for: Millis) -> NewEvent {
     let mut call = JobSpec {
         kind: "paid".into(),
-        ..job(id.0)
+        ..plain_job(id)
     };
     call.payload.data = vec![0; 300].into();
     NewEvent::new(id.to_string().into(), key, keep_for, call)
@@ -94,7 +94,7 @@ impl Source {
         let (mut spec, key) = (
             JobSpec {
                 kind: self.kind.into(),
-                ..job(id.0)
+                ..plain_job(id)
             },
             Name::from(id.to_string()),
         );
@@ -102,7 +102,7 @@ impl Source {
         spec.options.expires_in = DAY;
         for option in &self.traits {
             match option {
-                Trait::LimitKey => spec = with_keys(spec, &[&key]),
+                Trait::LimitKey => spec = with_limit_key(spec, id),
                 Trait::Label => spec.options.preferred_labels = vec![("user".into(), key.clone())],
                 Trait::Queue => spec.queue = key.clone(),
                 Trait::LargePayload => spec.payload.data = vec![0; 17 << 10].into(),
@@ -110,7 +110,7 @@ impl Source {
                     spec.ordering = Some(Box::new(OrderingKey {
                         key: key.clone(),
                         policy: OrderingPolicy::Strict,
-                    }))
+                    }));
                 }
                 Trait::TimedUniqueKey if is_direct => {
                     spec.extras.get_or_insert_default().unique = Some(Unique {
@@ -118,12 +118,12 @@ impl Source {
                         until: Until::For(60_000),
                         on_conflict: OnConflict::Reject,
                         max_wait: 0,
-                    })
+                    });
                 }
                 Trait::OnCancel if is_direct => {
                     let mut next = JobSpec {
                         origin: Origin::Cancel,
-                        ..with_keys(job(0), &[&key])
+                        ..with_limit_key(plain_job(JobId(0)), id)
                     };
                     next.follow_cancel_of(id);
                     spec.extras.get_or_insert_default().on_cancel = Some(Box::new(next));
@@ -197,7 +197,7 @@ impl Scenario {
         use Trait::*;
         let mut state = seed;
         let mut below = |bound: usize| {
-            state = digest(&state);
+            state = xxhash_rust::xxh3::xxh3_64(&state.to_le_bytes());
             state as usize % bound
         };
         let sources = (0..=below(3)).map(|_| Source {
@@ -238,13 +238,20 @@ impl Scenario {
     }
 
     pub(super) fn fill_and_upset(&self, cluster: &mut Cluster) {
-        cluster.apply(vec![Command::SetLimit(Box::new(rule(
-            LimitLevel::Key,
-            NOISY,
-            "*",
-            Some((1, 1_000, 1)),
-            1,
-        )))]);
+        cluster.apply(vec![Command::SetLimit(Box::new(LimitRule {
+            selector: LimitSelector {
+                level: LimitLevel::Key,
+                tenants: NOISY.into(),
+                names: "*".into(),
+            },
+            rate: Some(RateLimit {
+                count: 1,
+                period: 1_000,
+                burst: 1,
+            }),
+            concurrency: 1,
+            note: "".into(),
+        }))]);
         for _ in 0..COMMANDS_MAX / 200 {
             let commands = self
                 .sources

@@ -33,6 +33,13 @@ impl Api {
                 let allowed = format!("{allowed}, until `muster cluster upgrade` has been run").into();
                 Err(Refusal::OutOfRange { field, value, allowed }.into())
             }
+            // Workers retry these for the rest of the attempt, which helps only if the cluster paces its tenants.
+            Err(Error::Refused(Refusal::MemoryFull(memory))) if self.has(Feature::Pacing) => {
+                Err(Error::StepAwaitsMemory(memory))
+            }
+            Err(Error::Refused(Refusal::BacklogFull(backlog))) if self.has(Feature::Pacing) => {
+                Err(Error::StepAwaitsBacklog(backlog))
+            }
             other => other.map(|_| v1::KeepStepResponse {}),
         }
     }
