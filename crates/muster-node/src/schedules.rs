@@ -1,5 +1,7 @@
 //! Advances due cron and interval schedules on the leader. The state machine accepts each scheduled time only once.
 
+use std::time::Duration;
+
 use muster_core::{Command, Core, DueSchedule, ScheduleCommand, Timestamp};
 use tokio::time::Instant;
 
@@ -9,6 +11,9 @@ use crate::scheduler::propose;
 
 /// Maximum number of due schedules that the leader advances in one command.
 const SCHEDULES_MAX: usize = 500;
+/// The memory of the jobs loaded since the last checkpoint above which each tick waits for `BURST_PAUSE`.
+const LOADED_MAX: u64 = 20 << 20;
+const BURST_PAUSE: Duration = Duration::from_millis(60);
 /// Maximum number of scheduled job runs that the leader proposes in one command. The last schedule in the command may
 /// exceed it.
 const RUNS_MAX: usize = 1_000;
@@ -38,6 +43,10 @@ struct Due {
 
 /// Fires the timers and schedules that are due. Returns false if the caller should retry shortly.
 pub(crate) async fn tick(context: &Context, term: u64, decided: Instant) -> bool {
+    // A burst of cold timers would otherwise make `apply` wait for a checkpoint, which delays all tenants.
+    if read(context.consensus.as_ref(), Core::loaded_memory).is_some_and(|loaded| loaded > LOADED_MAX) {
+        tokio::time::sleep(BURST_PAUSE).await;
+    }
     let clock = context.consensus.clock();
     let due = read(context.consensus.as_ref(), |core| {
         let now = clock.max(core.meta().now);
