@@ -11,7 +11,7 @@ use crate::convert;
 use crate::error::Error;
 use crate::options::MemberConfig;
 use crate::resources::memory::Memory;
-use crate::storage::{AppliedState, CheckpointWriter, Decoded, LOADED_MAX, StateFacts};
+use crate::storage::{AppliedState, CheckpointWriter, Decoded, StateFacts};
 use crate::types::{LeaderId, LogId, Vote};
 
 /// The number of changed rows and finished jobs at which an offline log replay writes a checkpoint. This limits the
@@ -110,7 +110,7 @@ impl OfflineState {
         self.unwritten_bytes += entry_bytes.max(applied.core.memory().abs_diff(memory));
         let is_due = applied.ended.len() + applied.core.changes_len() >= WRITE_AFTER
             || self.unwritten_bytes >= WRITE_AFTER_BYTES
-            || applied.core.loaded_memory() > LOADED_MAX;
+            || applied.core.loaded_memory() >= WRITE_AFTER_BYTES;
         drop(applied);
         if is_due {
             self.write()?;

@@ -5,10 +5,10 @@
 //! `docs/internals/adr/027-overload.md`.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use muster_core::NodeId;
+use muster_core::{Core, Feature, NodeId};
 use tokio_util::sync::CancellationToken;
 
 use crate::status::facts::Facts;

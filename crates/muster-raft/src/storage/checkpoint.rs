@@ -166,7 +166,7 @@ impl CheckpointWriter {
     pub(super) fn is_overdue(&self, state: &AppliedState) -> bool {
         let evictable = state.core.evictable_memory();
         (evictable > state.checkpoint_above && evictable > self.resident_max(state))
-            || state.core.loaded_memory() > eviction::LOADED_MAX
+            || state.core.loaded_memory() > eviction::loaded_max(self.memory.own())
     }
 
     /// Waits for a checkpoint that is in progress, and then writes another one if it is still overdue.

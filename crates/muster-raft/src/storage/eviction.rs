@@ -8,9 +8,18 @@ use crate::resources::memory::MemoryUse;
 const GROWTH: (u64, u64) = (1 << 20, 64 << 20);
 /// The permitted growth while the last eviction was incomplete. It is less than one checkpoint evicts.
 const GROWTH_WHILE_BEHIND: u64 = 8 << 20;
-/// The memory of the jobs loaded since the last checkpoint above which `apply` waits for the next one. Otherwise a
-/// backlog that expires or is cancelled could move into memory faster than it moves to the history.
-pub(crate) const LOADED_MAX: u64 = 48 << 20;
+
+/// Returns the memory of the jobs loaded since the last checkpoint above which `apply` waits for the next one. Otherwise
+/// a backlog that expires or is cancelled could move into memory faster than it moves to the history. The checkpoint
+/// needs several times as much, which a node with a small `limit` does not have.
+pub(super) fn loaded_max(limit: u64) -> u64 {
+    const RANGE: (u64, u64) = (6 << 20, 48 << 20);
+    if limit == 0 {
+        RANGE.1
+    } else {
+        (limit / 8).clamp(RANGE.0, RANGE.1)
+    }
+}
 
 /// Returns the memory that evictable jobs may use. It depends on the cluster's smallest limit, because that node may
 /// receive this node's resident jobs in a snapshot.

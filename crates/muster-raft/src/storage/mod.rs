@@ -16,7 +16,6 @@ mod syncs;
 pub(crate) use busy::BusyTime;
 pub(crate) use checkpoint::CheckpointWriter;
 pub use checkpoint::PinnedState;
-pub(crate) use eviction::LOADED_MAX;
 pub(crate) use lock_metrics::StateUser;
 pub(crate) use log::LogAdapter;
 pub(crate) use machine::{Machine, MachineParts, Watches};

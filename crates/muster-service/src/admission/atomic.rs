@@ -1,6 +1,6 @@
 //! Admission checks for a tenant's jobs that are accepted atomically with a workflow, report, batch or event.
 
-use muster_core::{JobSpec, TenantView};
+use muster_core::{Feature, JobSpec, TenantView};
 use muster_object_storage::Payloads;
 use tokio::time::Instant;
 

@@ -99,6 +99,7 @@ impl StateStore {
             limit,
             budget,
             rows: Vec::new(),
+            bytes: 0,
         };
         let next = self.shared.read(page.fill(&self.state(), unwritten, from))?;
         Ok((page.rows, next))

@@ -104,12 +104,19 @@ impl Api {
         jobs: Vec<JobId>,
         grace: Option<Millis>,
     ) -> Result<Vec<Option<JobState>>, Error> {
-        let tenant = caller.tenant.clone();
-        let command = CancelCommand::Jobs { tenant, jobs, grace };
-        match self.propose(command.into(), caller.deadline).await? {
-            Reply::CancelledEach(states) => Ok(states),
-            other => Err(unexpected(&other)),
+        let mut states = Vec::with_capacity(jobs.len());
+        for jobs in self.split_by_size(jobs) {
+            let command = CancelCommand::Jobs {
+                tenant: caller.tenant.clone(),
+                jobs,
+                grace,
+            };
+            match self.propose(command.into(), caller.deadline).await? {
+                Reply::CancelledEach(part) => states.extend(part),
+                other => return Err(unexpected(&other)),
+            }
         }
+        Ok(states)
     }
 
     pub(crate) async fn set_cancel_grace(

@@ -63,6 +63,24 @@ pub(crate) fn job_filter(filter: &v1::JobFilter) -> Result<JobFilter, Error> {
 }
 
 impl Api {
+    /// Divides jobs into parts that are small enough to be changed in one log entry.
+    pub(crate) fn split_by_size(&self, jobs: Vec<JobId>) -> Vec<Vec<JobId>> {
+        let sizes: Vec<u64> = self
+            .raft()
+            .read(|core| jobs.iter().map(|job| core.resident_size(*job)).collect());
+        let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for (job, size) in jobs.into_iter().zip(sizes) {
+            if bytes >= SELECTED_BYTES_MAX {
+                parts.push(std::mem::take(&mut part));
+                bytes = 0;
+            }
+            part.push(job);
+            bytes += size;
+        }
+        parts.push(part);
+        parts
+    }
+
     /// Returns one page of the live jobs that match the filter, mapped and filtered by `wanted`, and the token of the
     /// next page.
     pub(crate) async fn select_jobs<T>(

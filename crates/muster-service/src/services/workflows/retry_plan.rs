@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use muster_core::{Core, Feature, JobId, JobRow, JobState, Need, Refusal, WorkflowRow};
+use tokio::time::Instant;
 
 use crate::api::Api;
 use crate::errors::{Error, Reason, Violation};

@@ -44,6 +44,7 @@ pub(in crate::state) fn step(
             limit: STEP,
             budget: 10 * STEP,
             rows: Vec::new(),
+            bytes: 0,
         };
         let first = HistoryPosition::at(removal.index.saturating_sub(1), u64::MAX);
         next = page.fill(state, Vec::new(), from.map_or(first, HistoryCursor::after))?;

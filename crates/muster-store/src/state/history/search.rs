@@ -26,6 +26,8 @@ pub(in crate::state) struct Page<'a> {
     /// The maximum number of jobs to examine.
     pub budget: usize,
     pub rows: Vec<Arc<JobRow>>,
+    /// The size of `rows`.
+    pub bytes: u64,
 }
 
 /// The result of advancing a history search to the next matching job.
@@ -83,12 +85,15 @@ impl Page<'_> {
     }
 
     fn is_full(&self) -> bool {
-        self.rows.len() >= self.limit || self.budget == 0
+        /// The size at which a page ends, so that its memory does not depend on the size of the jobs.
+        const BYTES_MAX: u64 = 16 << 20;
+        self.bytes >= BYTES_MAX || self.rows.len() >= self.limit || self.budget == 0
     }
 
     fn examine(&mut self, row: Arc<JobRow>) {
         self.budget = self.budget.saturating_sub(1);
         if let Some(row) = self.gone.visible(row).filter(|row| self.filter.fits_ended(row)) {
+            self.bytes += row.history_bytes();
             self.rows.push(row);
         }
     }
