@@ -1,4 +1,4 @@
-//! I34: a job expires only if it has not started in time, and jobs expire in the order of their expiry times. An
+//! I34: a job expires only if it has not started in time, and a tenant's jobs expire in order of time. An
 //! attempt that ends without a result, such as a snooze or a crash, does not count as a start. Checked against the
 //! final scan of all jobs and the log's timestamps. A job also expires when its deadline passes, which the deadline
 //! checker (I42) verifies.
@@ -8,6 +8,7 @@ use std::collections::{BTreeSet, HashMap};
 use crate::check::Findings;
 use crate::check::clock::Clock;
 use crate::check::deadlines::Deadlines;
+use crate::check::timer_order::Owners;
 use crate::facts::{Facts, Fast, Line};
 use crate::history::{Effect, How, Id, JobState, ReportVerdict};
 
@@ -126,13 +127,14 @@ impl Waiting {
 }
 
 fn check_against_log(facts: &Facts, findings: &mut Findings) {
-    let clock = Clock::of(facts);
+    let (clock, mut owners) = (Clock::of(facts), Owners::default());
     let mut waiting = Waiting::default();
     let mut deadlines = Deadlines::default();
     // The expiry period of a job with parents starts when they release it.
     let mut dependants: HashMap<Id, u64, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
+            owners.see(effect);
             deadlines.see(effect, entry.now);
             match effect {
                 Effect::Accepted(job) if job.expires_in > 0 => {
@@ -159,6 +161,12 @@ fn check_against_log(facts: &Facts, findings: &mut Findings) {
                             format!("job {job} starts at index {index}, long after {over}, when it was to expire")
                         });
                     }
+                }
+                Effect::Starved { job, .. }
+                | Effect::Revoked {
+                    job, why: How::Snoozed, ..
+                } => {
+                    waiting.ended(*job);
                 }
                 Effect::Reported {
                     job,
@@ -206,7 +214,7 @@ fn check_against_log(facts: &Facts, findings: &mut Findings) {
                             format!("job {job} expires at index {index}, {} ms early", over - entry.now)
                         });
                     }
-                    let earlier = waiting.by_time.first().filter(|(first, _)| *first < over && !returned);
+                    let earlier = owners.overtaken(&waiting.by_time, *job, over).filter(|_| !returned);
                     if let Some((earlier, other)) = earlier {
                         findings.add_violation([line, entry.line], || {
                             format!("job {job} expires at index {index}, and {other}, whose time was over at {earlier}, does not")

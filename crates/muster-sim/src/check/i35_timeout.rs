@@ -1,4 +1,4 @@
-//! I35: an attempt times out when its time limit passes, never earlier, and attempts time out in deadline order.
+//! I35: an attempt times out when its time limit passes, never earlier, and a tenant's attempts time out in order.
 //! Checked against the log's timestamps, and against the run times of the attempts whose reports were accepted.
 
 use std::collections::{BTreeSet, HashMap};
@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use crate::check::Findings;
 use crate::check::clock::Clock;
 use crate::check::i49_suspects::Unconfirmed;
+use crate::check::timer_order::Owners;
 use crate::facts::{Entry, Facts, Fast, Line};
 use crate::history::{Effect, How, Id, JobState};
 
@@ -85,10 +86,11 @@ impl Running {
 }
 
 fn check_against_log(facts: &Facts, findings: &mut Findings) {
-    let clock = Clock::of(facts);
+    let (clock, mut owners) = (Clock::of(facts), Owners::default());
     let (mut running, mut unconfirmed) = (Running::default(), Unconfirmed::default());
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
+            owners.see(effect);
             if let Some(job) = unconfirmed.follow(effect) {
                 running.ends(job);
                 running.begins(job, entry.now, entry.line);
@@ -119,7 +121,7 @@ fn check_against_log(facts: &Facts, findings: &mut Findings) {
                             )
                         });
                     }
-                    if let Some((earlier, other)) = running.by_time.first().filter(|(first, _)| *first < deadline) {
+                    if let Some((earlier, other)) = owners.overtaken(&running.by_time, *job, deadline) {
                         findings.add_violation([line, entry.line], || {
                             format!("job {job} runs out of time at index {index}, and {other}, whose time was over at {earlier}, runs on")
                         });

@@ -70,6 +70,7 @@ mod recount;
 mod rules;
 mod step_table;
 mod timeline;
+mod timer_order;
 
 #[cfg(test)]
 mod by_hand;

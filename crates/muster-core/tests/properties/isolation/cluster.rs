@@ -132,7 +132,7 @@ impl Cluster {
             match event {
                 Event::Assigned(run) => drop(self.running.insert(run.lease, *run)),
                 Event::JobEnded(row) if row.state == JobState::Dead => self.to_redrive.push(row),
-                Event::StepChanged(row) if row.step.is_pending() && row.step.signal_number() != 0 => {
+                Event::StepChanged(row) if row.step.state == StepState::Pending && row.step.signal_number() != 0 => {
                     self.to_signal.push(row.job);
                 }
                 _ => {}

@@ -65,7 +65,7 @@ pub(super) fn next_action(run: &Assignment, steps: &[Step], id: JobId) -> Action
         _ => return done,
     };
     match steps {
-        [_, wait] if wait.is_pending() => Action::End(AttemptOutcome::Suspended {
+        [_, wait] if wait.state == StepState::Pending => Action::End(AttemptOutcome::Suspended {
             steps: vec![wait.id()],
             count: 1,
         }),
