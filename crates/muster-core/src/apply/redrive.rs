@@ -63,6 +63,7 @@ impl Core {
         from: Option<JobId>,
     ) -> Result<(), Refusal> {
         match self.check_quota(tenant, spec, instead_of) {
+            Err(refusal @ Refusal::BacklogFull(_)) if self.has(Feature::Pacing) => Err(refusal),
             Err(Refusal::QuotaExceeded { .. } | Refusal::BacklogFull(_))
                 if self.is_exempt_from_quota(tenant, spec, from) =>
             {

@@ -25,6 +25,8 @@ pub struct EventWait {
     pub over: bool,
     /// The event that the job received, if any.
     pub event: Option<Arc<ReceivedEvent>>,
+    /// Whether `event` counts as growth of the backlog, because it arrived after the job was accepted.
+    pub is_growth: bool,
 }
 
 /// An event as delivered to the jobs that wait for its name and key.

@@ -12,6 +12,7 @@ use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobSpec, JobState};
 use crate::jobs::live::Job;
+use crate::level::Feature;
 use crate::memory::TenantTotals;
 use crate::protocol::ids::{JobId, Name, TenantId, Timestamp};
 use crate::protocol::reply::Refusal;
@@ -174,14 +175,14 @@ impl Waits {
     /// Delivers a matching retained event to a job that is being accepted.
     pub(crate) fn deliver_retained(&self, tenant: TenantId, spec: &mut JobSpec, now: Timestamp) {
         if let Some(event) = self.retained_event_for(tenant, spec, now) {
-            stop_waiting(spec, Some(Arc::clone(event)));
+            stop_waiting(spec, Some(Arc::clone(event)), false);
         }
     }
 }
 
-fn stop_waiting(spec: &mut JobSpec, event: Option<Arc<ReceivedEvent>>) {
+fn stop_waiting(spec: &mut JobSpec, event: Option<Arc<ReceivedEvent>>, is_growth: bool) {
     if let Some(wait) = spec.extras.as_mut().and_then(|extras| extras.wait.as_mut()) {
-        (wait.over, wait.event) = (true, event);
+        (wait.over, wait.event, wait.is_growth) = (true, event, is_growth);
     }
 }
 
@@ -287,9 +288,10 @@ impl Core {
         } else {
             job.state
         };
+        let is_growth = event.is_some() && self.has(Feature::Pacing);
         self.move_job(number, state, |job| {
             let spec = Arc::make_mut(&mut job.spec);
-            stop_waiting(spec, event);
+            stop_waiting(spec, event, is_growth);
             if is_due {
                 // The job's position in the start order and its expiry are measured from now.
                 (job.available_at, spec.available_at) = (now, now);

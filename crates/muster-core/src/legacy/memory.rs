@@ -5,7 +5,7 @@ use crate::core::Core;
 use crate::jobs::job::{JobError, JobRow};
 use crate::jobs::live::Job;
 use crate::level::Feature;
-use crate::memory::{BacklogUse, Demand, JOB_MEMORY, LANE_MEMORY, MemoryBudget, ORDER_MEMORY, QUEUE_MEMORY};
+use crate::memory::{BacklogUse, Claim, Demand, JOB_MEMORY, LANE_MEMORY, MemoryBudget, ORDER_MEMORY, QUEUE_MEMORY};
 use crate::protocol::ids::{JobId, TenantId};
 use crate::protocol::query::LiveCounts;
 use crate::protocol::reply::Refusal;
@@ -92,7 +92,12 @@ impl Core {
         if self.backlog_bytes() < limit.saturating_mul(growth as u64) {
             return Ok(());
         }
-        self.admit_to_backlog(limit, self.dispatch.lanes()[self.jobs[number].lane].tenant.id(), wanted)
+        self.admit_to_backlog(
+            limit,
+            self.dispatch.lanes()[self.jobs[number].lane].tenant.id(),
+            Claim::New,
+            wanted,
+        )
     }
 
     /// Returns whether neither the memory nor the backlog prevents a job from growing.

@@ -35,7 +35,13 @@ pub struct BacklogShortage {
 
 impl Core {
     /// Checks whether the tenant's backlog may grow by `wanted` bytes. A `limit` of 0 means unlimited.
-    pub(crate) fn admit_to_backlog(&self, limit: u64, tenant: TenantId, wanted: u64) -> Result<(), Refusal> {
+    pub(crate) fn admit_to_backlog(
+        &self,
+        limit: u64,
+        tenant: TenantId,
+        claim: Claim,
+        wanted: u64,
+    ) -> Result<(), Refusal> {
         let Some(owner) = self.tenant_by_id(tenant).filter(|_| limit != 0 && wanted != 0) else {
             return Ok(());
         };
@@ -44,7 +50,11 @@ impl Core {
         let (held, mut others) = (owner.backlog.size.total(), self.backlog.size);
         others -= owner.backlog.size;
         let with_growth = limit.saturating_mul(LIMITS_WITH_GROWTH).saturating_sub(others.total());
-        let allowed = allowance(limit.saturating_sub(others.enqueued).min(with_growth));
+        let room = limit.saturating_sub(others.enqueued).min(with_growth);
+        let allowed = match claim {
+            Claim::New => allowance(room),
+            _ => claim.part_of(room) + owner.backlog.size.growth,
+        };
         if held + wanted <= allowed {
             return Ok(());
         }
@@ -81,12 +91,19 @@ impl Core {
         })))
     }
 
-    /// Returns whether a tenant may add data that no job needs in order to finish, such as stack traces.
+    /// Returns whether a tenant's jobs could grow by as much again as they have so far.
+    #[inline]
+    pub(super) fn may_double_growth(&self, tenant: TenantRef) -> bool {
+        let growth = self.tenants[tenant].backlog.size.growth;
+        growth == 0 || self.check_growth(tenant, Claim::Progress, growth).is_ok()
+    }
+
+    /// Checks that a tenant may add data that no job needs in order to finish, such as stack traces.
     pub(crate) fn check_optional_growth(&self, tenant: TenantRef, wanted: u64) -> Result<(), Refusal> {
         let limit = self.entry.memory.map_or(0, |budget| budget.backlog);
         if self.backlog_bytes() < limit {
             return Ok(());
         }
-        self.admit_to_backlog(limit, tenant.id(), wanted)
+        self.admit_to_backlog(limit, tenant.id(), Claim::New, wanted)
     }
 }

@@ -215,16 +215,20 @@ impl Core {
         } else {
             0
         };
+        // A job waits for room in the backlog only if its queue has work whose completion makes some.
+        let queue = self.tenants[TenantRef::of(tenant)].queues.get(&spec.queue);
+        let can_wait =
+            spec.origin == Origin::Schedule || queue.is_some_and(|queue| self.queues[*queue].live.available > 0);
         match spec.origin {
-            Origin::Schedule => Demand {
-                memory,
-                backlog: size,
-                growth: 0,
-            },
-            _ => Demand {
+            Origin::Parent => Demand {
                 memory,
                 backlog: 0,
                 growth: size,
+            },
+            _ => Demand {
+                memory,
+                backlog: if can_wait { size } else { 0 },
+                growth: 0,
             },
         }
     }
@@ -248,7 +252,7 @@ impl Core {
 
     /// Checks whether the tenant may use `wanted` more bytes of memory and backlog for new work under `budget`.
     pub fn admit_memory(&self, budget: MemoryBudget, tenant: TenantId, wanted: u64) -> Result<(), Refusal> {
-        self.admit_to_backlog(budget.backlog, tenant, wanted)?;
+        self.admit_to_backlog(budget.backlog, tenant, Claim::New, wanted)?;
         self.admit_claim(budget, tenant, Claim::New, wanted)
     }
 
@@ -307,7 +311,7 @@ impl Core {
         let Some(budget) = self.entry.memory.filter(|_| !self.entry.admitted) else {
             return Ok(());
         };
-        self.admit_to_backlog(budget.backlog, tenant, demand.backlog)?;
+        self.admit_to_backlog(budget.backlog, tenant, self.entry.claim, demand.backlog)?;
         if demand.growth > 0 {
             self.check_growth(TenantRef::of(tenant), self.entry.claim, demand.growth)?;
         }

@@ -101,21 +101,24 @@ impl Core {
     /// A kind without started jobs needs less, because those of other kinds may be waiting for it.
     #[inline]
     fn may_start_new_job(&self, lane: &Lane) -> bool {
-        let tenant = &self.tenants[lane.tenant];
-        let growth = tenant.backlog.size.growth;
-        growth == 0 || self.check_growth(lane.tenant, Claim::Progress, growth).is_ok() || {
-            let kind = &tenant.kinds[lane.kind];
+        self.may_double_growth(lane.tenant) || {
+            let kind = &self.tenants[lane.tenant].kinds[lane.kind];
             kind.running + kind.delayed == 0 && self.check_growth(lane.tenant, Claim::New, 1).is_ok()
         }
     }
 
-    /// Defers the lane's next job unless it continues work that has started, and returns whether it must not start.
+    /// Defers the lane's next job unless it holds growth, and returns whether it must not start.
     fn defer_first_start(&mut self, tenant: TenantRef, lane: LaneRef) -> bool {
         let Some(number) = self.first_of(tenant, lane) else {
             return false;
         };
-        let job = &self.jobs[number];
-        if job.started_at != 0 || job.charged().growth > 0 || job.spec.sqs().is_some() {
+        let spec = &self.jobs[number].spec;
+        if spec.origin == Origin::Parent || spec.sqs().is_some() || self.saved_work_of(spec.id) > 0 {
+            return false;
+        }
+        // Any other growth is freed only if the job runs.
+        self.discard_diagnostics(number);
+        if self.jobs[number].charged().growth > 0 {
             return false;
         }
         if self.may_move_more() {

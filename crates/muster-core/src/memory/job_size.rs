@@ -22,7 +22,7 @@ const COLD_JOB_MAX: u64 = 256 << 10;
 pub(crate) struct BacklogSize {
     /// The size of the jobs as they were enqueued, except for child jobs.
     pub(super) enqueued: u64,
-    /// The size that accepted jobs have added: errors, attempts, notes, steps and children.
+    /// The size that accepted jobs have added: errors, attempts, notes, events, steps and children.
     pub(super) growth: u64,
 }
 
@@ -108,6 +108,16 @@ impl JobSpec {
         self.is_anchored() || self.has_large_payload() || size > COLD_JOB_MAX
     }
 
+    /// Returns the size of the event that the job received after it was accepted.
+    #[inline]
+    pub(super) fn late_event_bytes(&self) -> u64 {
+        let event = self
+            .wait()
+            .filter(|wait| wait.is_growth)
+            .and_then(|wait| wait.event.as_ref());
+        event.map_or(0, |event| event.bytes() as u64)
+    }
+
     pub(crate) fn has_large_payload(&self) -> bool {
         self.payload.data.len() > COLD_PAYLOAD_MAX
     }
@@ -116,7 +126,8 @@ impl JobSpec {
 impl Job {
     /// Returns the job's size, given the memory of its notes and step rows.
     pub(crate) fn size_with(&self, rows: u64) -> BacklogSize {
-        self.size(self.spec.memory(), self.rare_memory() + rows)
+        let event = self.spec.late_event_bytes();
+        self.size(self.spec.memory() - event, self.rare_memory() + rows + event)
     }
 
     fn size(&self, spec: u64, rest: u64) -> BacklogSize {
@@ -153,7 +164,7 @@ impl Job {
     /// Records the job's size. A job with notes or steps thereby gets the rare fields that mark it as having them.
     pub(crate) fn set_charged(&mut self, size: BacklogSize) {
         // A specification fits into a log entry, which is far smaller than 4 GiB.
-        self.charged_spec = self.spec.memory() as u32;
+        self.charged_spec = (self.spec.memory() - self.spec.late_event_bytes()) as u32;
         let rest = size.total() - u64::from(self.charged_spec);
         if rest != self.charged_rest() {
             self.rare().charged_growth = rest;

@@ -190,42 +190,44 @@ impl Core {
             .then_some("backlog")
     }
 
-    /// Frees the memory that a job does not need while it waits for its next attempt, if its tenant is short of memory.
+    /// Frees the space that a job does not need while it waits for its next attempt, if its tenant is short of it.
     pub(crate) fn shrink_if_short(&mut self, number: JobRef) {
         if !self.has(Feature::Pacing) {
             return;
         }
-        let job = &self.jobs[number];
-        // Receive counts, cleanup jobs of replays and retries on the stable build depend on the attempts.
-        let needs_attempts =
-            job.spec.sqs().is_some() || job.spec.is_replay() || self.dispatch.lanes()[job.lane].canary != 0;
-        self.defer_if_short(number);
-        let job = &self.jobs[number];
-        if job.is_pinned && !self.has_room(self.tenant_of_job(number), Claim::Derived) {
-            let last = job
-                .rare
-                .as_ref()
-                .and_then(|rare| rare.past.last())
-                .filter(|_| !needs_attempts);
-            self.entry.events.extend(last.map(|last| Event::AttemptDiscarded {
-                lease: last.lease,
-                end: last.end,
-            }));
-            self.notes.forget_diagnostics(job.spec.id);
-            self.change_rare_fields(number, |rare| {
-                rare.error = None;
-                if !needs_attempts {
-                    rare.past = Attempts::default();
-                }
-                for attempt in &mut rare.past.kept {
-                    (attempt.error.message, attempt.error.details) = Default::default();
-                }
-                if let Some(returned) = &mut rare.returned {
-                    returned.why = JobError::default();
-                }
-            });
-            self.mark_job(number);
+        let tenant = self.tenant_of_job(number);
+        let lacks_memory = self.jobs[number].is_pinned && !self.has_room(tenant, Claim::Derived);
+        if lacks_memory || !self.may_double_growth(tenant) {
+            self.discard_diagnostics(number);
         }
+        self.defer_if_short(number);
+    }
+
+    /// Discards the errors, attempts, logs and progress of a waiting job.
+    pub(super) fn discard_diagnostics(&mut self, number: JobRef) {
+        let job = &self.jobs[number];
+        let Some(rare) = &job.rare else { return };
+        // Receive counts, cleanup jobs of replays and retries on the stable build depend on the attempts.
+        let needs_attempts = job.spec.sqs().is_some() || job.spec.is_replay() || rare.canary != 0;
+        let last = rare.past.last().filter(|_| !needs_attempts);
+        self.entry.events.extend(last.map(|last| Event::AttemptDiscarded {
+            lease: last.lease,
+            end: last.end,
+        }));
+        self.notes.forget_diagnostics(job.spec.id);
+        self.change_rare_fields(number, |rare| {
+            rare.error = None;
+            if !needs_attempts {
+                rare.past = Attempts::default();
+            }
+            for attempt in &mut rare.past.kept {
+                (attempt.error.message, attempt.error.details) = Default::default();
+            }
+            if let Some(returned) = &mut rare.returned {
+                returned.why = JobError::default();
+            }
+        });
+        self.mark_job(number);
     }
 
     /// Counts `bytes` that a small command makes the node load or copy. Fails if the log entry has reached its limit of them,

@@ -547,7 +547,7 @@ pub enum Event {
     Published(Arc<Published>),
     /// A step was stored, opened or completed, or a signal arrived. If a job resumes, its change of state follows.
     StepChanged(Box<StepRow>),
-    /// A job has discarded the record of the attempt that just ended, because its tenant is short of memory.
+    /// A job has discarded the record of its latest attempt, because its tenant is short of memory or backlog.
     AttemptDiscarded {
         /// The attempt's lease.
         lease: LeaseId,

@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use muster_core::{
-    AttemptEnd, Core, DEBUG_KEY, Event, Feature, JobRow, JobState, LeaseId, Origin, TickOutcome, Ticked,
-};
+use muster_core::{AttemptEnd, Core, DEBUG_KEY, Event, JobRow, JobState, Origin, TickOutcome, Ticked};
 
 use crate::{Effect, How, Id, StepRecord, batches_and_events, rollouts_and_alerts};
 

@@ -6,8 +6,8 @@ use crate::sim::world::World;
 
 /// The bytes that live jobs may use in a simulator run with a memory limit. A few hundred client calls reach it.
 const BUDGET: u64 = 64_000;
-/// The simulated `memory_limit`. It includes the memory that running jobs may use even if none is free.
-const LIMIT: u64 = BUDGET + (32 << 10);
+/// The simulated `memory_limit`. It includes the memory that running jobs, waits and lanes may use even if none is free.
+const LIMIT: u64 = BUDGET + (96 << 10);
 /// The simulated `backlog_limit`. It is lower than `BUDGET`, because only jobs count towards it.
 const BACKLOG_LIMIT: u64 = 30_000;
 

@@ -26,6 +26,7 @@ pub(crate) fn wait() -> EventWait {
         timeout: 60_000,
         run_on_timeout: true,
         only_new: true,
+        is_growth: false,
         over: true,
         event: Some(event),
     }
