@@ -11,8 +11,8 @@ use crate::scheduler::propose;
 
 /// Maximum number of due schedules that the leader advances in one command.
 const SCHEDULES_MAX: usize = 500;
-/// The memory of the jobs loaded since the last checkpoint above which each tick waits for `BURST_PAUSE`.
-const LOADED_MAX: u64 = 20 << 20;
+/// The memory of the jobs loaded since the last checkpoint above which the ticks of a burst wait for `BURST_PAUSE`.
+const LOADED_MAX: u64 = 8 << 20;
 const BURST_PAUSE: Duration = Duration::from_millis(60);
 /// Maximum number of scheduled job runs that the leader proposes in one command. The last schedule in the command may
 /// exceed it.
@@ -44,7 +44,8 @@ struct Due {
 /// Fires the timers and schedules that are due. Returns false if the caller should retry shortly.
 pub(crate) async fn tick(context: &Context, term: u64, decided: Instant) -> bool {
     // A burst of cold timers would otherwise make `apply` wait for a checkpoint, which delays all tenants.
-    if read(context.consensus.as_ref(), Core::loaded_memory).is_some_and(|loaded| loaded > LOADED_MAX) {
+    let is_burst = |core: &Core| core.loaded_memory() > LOADED_MAX && core.first_timer().is_some_and(|due| due <= core.meta().now);
+if read(context.consensus.as_ref(), is_burst) == Some(true) {
         tokio::time::sleep(BURST_PAUSE).await;
     }
     let clock = context.consensus.clock();
