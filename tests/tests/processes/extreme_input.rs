@@ -75,14 +75,13 @@ async fn copies_of_an_event_stay_within_the_memory_limit() {
     let address = cluster.address(cluster.leader().await);
     let call = |rpc, message| call_json(&address, rpc, message);
     cluster.muster("tenant create other").await.assert_success();
-    // The waiting jobs are enqueued first, so the total size of the event's copies is known only when the state machine
-    // applies the event.
+    // Only this event can free the waiting jobs, so it is accepted although its copies exceed the job memory.
     let waiting =
         |key| json!({ "jobs": vec![json!({ "kind": "report", "waitFor": { "name": "rates", "key": key } }); 700] });
     let event = |key, bytes| json!({ "name": "rates", "key": key, "payload": { "json": "x".repeat(bytes) } });
     call("JobService/EnqueueMany", waiting("tomorrow")).await;
     let published = call("EventService/PublishEvent", event("tomorrow", 90_000)).await;
-    assert!(published.to_string().contains("MEMORY_FULL"), "{published}");
+    assert!(!published.to_string().contains("MEMORY_FULL"), "{published}");
 
     call("EventService/PublishEvent", event("today", 1_000_000)).await;
     let enqueued = call("JobService/EnqueueMany", waiting("today")).await;

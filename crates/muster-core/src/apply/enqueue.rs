@@ -448,6 +448,10 @@ impl Core {
             return Vec::new();
         };
         extras.named = OptionSet::NONE;
+        // The event of a redrive or replay was admitted with it.
+        if let Some(wait) = &mut extras.wait {
+            wait.is_growth = false;
+        }
         let steps = std::mem::take(&mut extras.steps);
         let owner = self.tenants[tenant].row.id;
         self.join_batch(owner, spec);

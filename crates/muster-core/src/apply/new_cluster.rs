@@ -3,6 +3,7 @@
 
 use crate::cluster::Member;
 use crate::core::Core;
+use crate::level::Feature;
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::{LogIndex, SessionId};
 use crate::protocol::reply::Applied;
@@ -37,7 +38,9 @@ impl Core {
         for session in open {
             self.end_session(session, End::Restored);
         }
-        self.flush_redriven();
+        if self.has(Feature::RestoreCountsReceives) {
+            self.flush_redriven();
+        }
         self.set_founding_members(members);
         self.run_freed_schedules();
         self.resolve_dependants();

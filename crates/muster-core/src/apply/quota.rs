@@ -158,9 +158,12 @@ impl Core {
     /// Consumes an enqueue rate token for an accepted job. The usage of the job and byte quotas is derived from the
     /// live jobs instead.
     pub(crate) fn take_enqueue_token(&mut self, tenant: TenantRef) {
-        let now = self.meta.now;
+        // Accepted work can exceed the rate. A debt for it would reject new jobs long after that work has finished.
+        let (now, forgives) = (self.meta.now, self.has(Feature::Pacing));
         let row = &mut self.tenants[tenant].row;
-        if let Some(rate) = &row.settings.quota.enqueue_rate {
+        if let Some(rate) = &row.settings.quota.enqueue_rate
+            && !(forgives && gcra::admits_at(rate, row.enqueue_arrival, 1) > now)
+        {
             row.enqueue_arrival = gcra::take(rate, row.enqueue_arrival, now, 1);
         }
     }

@@ -215,10 +215,13 @@ impl Core {
         } else {
             0
         };
-        // A job waits for room in the backlog only if its queue has work whose completion makes some.
-        let queue = self.tenants[TenantRef::of(tenant)].queues.get(&spec.queue);
-        let can_wait =
-            spec.origin == Origin::Schedule || queue.is_some_and(|queue| self.queues[*queue].live.available > 0);
+        // A job waits for room in the backlog only behind similar jobs, whose completion makes some.
+        let owner = &self.tenants[TenantRef::of(tenant)];
+        let (queue, kind) = (owner.queues.get(&spec.queue), owner.kinds.numbers().get(&spec.kind));
+        let can_wait = spec.origin == Origin::Schedule
+            || queue
+                .zip(kind)
+                .is_some_and(|(queue, kind)| self.queues[*queue].live.available.min(owner.kinds[*kind].available) > 0);
         match spec.origin {
             Origin::Parent => Demand {
                 memory,

@@ -110,6 +110,9 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     {
                         continue;
                     }
+                    if is_derived(job) {
+                        continue;
+                    }
                     let quota = &tenant.quota;
                     let in_time = tenant.window.as_mut().is_none_or(|window| window.accept(entry.now));
                     // A job with a unique key may displace another job, whose `Ended` effect is recorded afterwards.
@@ -123,9 +126,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     {
                         continue;
                     }
-                    if is_derived(job) {
-                        continue;
-                    }
+
                     findings.count_checked(1);
                     let within = |used: u64, max: u64| max == 0 || used <= max;
                     if !within(tenant.jobs, quota.jobs_max) || !within(tenant.bytes, quota.bytes_max) || !in_time {

@@ -104,19 +104,21 @@ impl Api {
         jobs: Vec<JobId>,
         grace: Option<Millis>,
     ) -> Result<Vec<Option<JobState>>, Error> {
-        let mut states = Vec::with_capacity(jobs.len());
-        for jobs in self.split_by_size(jobs) {
+        let mut states = HashMap::with_capacity(jobs.len());
+        for part in self.split_by_size(&jobs) {
             let command = CancelCommand::Jobs {
                 tenant: caller.tenant.clone(),
-                jobs,
+                jobs: part.clone(),
                 grace,
             };
-            match self.propose(command.into(), caller.deadline).await? {
-                Reply::CancelledEach(part) => states.extend(part),
-                other => return Err(unexpected(&other)),
+            match self.propose(command.into(), caller.deadline).await {
+                Ok(Reply::CancelledEach(own)) => states.extend(part.into_iter().zip(own)),
+                Ok(other) => return Err(unexpected(&other)),
+                Err(error) if states.is_empty() => return Err(error),
+                Err(error) => return Err(Error::Unknown(format!("only some jobs were cancelled ({error})"))),
             }
         }
-        Ok(states)
+        Ok(jobs.iter().map(|job| states.get(job).copied().flatten()).collect())
     }
 
     pub(crate) async fn set_cancel_grace(

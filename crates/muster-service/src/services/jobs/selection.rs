@@ -64,12 +64,16 @@ pub(crate) fn job_filter(filter: &v1::JobFilter) -> Result<JobFilter, Error> {
 
 impl Api {
     /// Divides jobs into parts that are small enough to be changed in one log entry.
-    pub(crate) fn split_by_size(&self, jobs: Vec<JobId>) -> Vec<Vec<JobId>> {
-        let sizes: Vec<u64> = self
+    /// The newest come first, so that cancelling one part does not unblock the jobs of the next.
+    pub(crate) fn split_by_size(&self, jobs: &[JobId]) -> Vec<Vec<JobId>> {
+        let mut sizes: Vec<_> = self
             .raft()
-            .read(|core| jobs.iter().map(|job| core.resident_size(*job)).collect());
+            .read(|core| jobs.iter().map(|job| (*job, core.resident_size(*job))).collect());
+        if sizes.iter().map(|(_, size)| size).sum::<u64>() >= SELECTED_BYTES_MAX {
+            sizes.sort_unstable_by(|a, b| b.cmp(a));
+        }
         let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for (job, size) in jobs.into_iter().zip(sizes) {
+        for (job, size) in sizes {
             if bytes >= SELECTED_BYTES_MAX {
                 parts.push(std::mem::take(&mut part));
                 bytes = 0;

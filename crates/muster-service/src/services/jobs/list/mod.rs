@@ -164,6 +164,7 @@ impl Api {
             // A listed row can lack its logs and steps.
             let full = match self.find(row.tenant, row.spec.id, caller.deadline).await {
                 Err(Error::JobNotFound(_)) => continue,
+                Ok(full) if full.state != row.state => continue,
                 found => found?,
             };
             // Check the size first, because `job_view` records the read in the audit log.
