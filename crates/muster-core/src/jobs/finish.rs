@@ -77,6 +77,7 @@ impl Core {
         self.discharge(number, job);
         let (tenant, state) = (&mut self.tenants[number], job.state);
         tenant.bytes -= job.spec.bytes();
+        tenant.row.finishing.retain(|(id, _)| *id != job.spec.id);
 
         let totals = &mut tenant.row.totals;
         match state {

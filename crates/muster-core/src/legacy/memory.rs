@@ -5,7 +5,9 @@ use crate::core::Core;
 use crate::jobs::job::{JobError, JobRow};
 use crate::jobs::live::Job;
 use crate::level::Feature;
-use crate::memory::{BacklogUse, Claim, Demand, JOB_MEMORY, LANE_MEMORY, MemoryBudget, ORDER_MEMORY, QUEUE_MEMORY};
+use crate::memory::{
+    BacklogSize, BacklogUse, Claim, Demand, JOB_MEMORY, LANE_MEMORY, MemoryBudget, ORDER_MEMORY, QUEUE_MEMORY,
+};
 use crate::protocol::ids::{JobId, TenantId};
 use crate::protocol::query::LiveCounts;
 use crate::protocol::reply::Refusal;
@@ -68,6 +70,15 @@ impl Core {
             .backlog
             .lane_heads(tenant.live, tenant.overhead.lane_memory / LANE_MEMORY);
         (rows + tenant.backlog.legacy_pinned() + heads).min(used)
+    }
+
+    /// Returns the room that the other tenants' jobs, including their growth, leave of three times the backlog limit.
+    pub(crate) fn legacy_backlog_room(&self, limit: u64, others: BacklogSize) -> u64 {
+        if self.has(Feature::Pacing) {
+            u64::MAX
+        } else {
+            limit.saturating_mul(3).saturating_sub(others.total())
+        }
     }
 
     fn legacy_rows_memory(&self, tenant: Option<TenantId>) -> u64 {

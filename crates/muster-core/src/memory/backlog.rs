@@ -11,8 +11,8 @@ use crate::core::Core;
 use crate::protocol::ids::{Name, TenantId};
 use crate::protocol::reply::Refusal;
 
-/// The multiple of the backlog limit at which growth leaves no room for new jobs. Only a lowered limit reaches it.
-const LIMITS_WITH_GROWTH: u64 = 3;
+/// The least space beyond the pool for what running jobs produce. It holds the copies of the largest event.
+const RESULTS_MIN: u64 = 96 << 20;
 
 /// The reason why a tenant's backlog may not grow. All numbers are in bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -45,12 +45,11 @@ impl Core {
         let Some(owner) = self.tenant_by_id(tenant).filter(|_| limit != 0 && wanted != 0) else {
             return Ok(());
         };
-        // Accepted jobs must be able to grow, so their growth counts against other tenants only under a higher limit.
-        // Otherwise a tenant whose jobs all fail with stack traces would take the space that was left for the others.
         let (held, mut others) = (owner.backlog.size.total(), self.backlog.size);
         others -= owner.backlog.size;
-        let with_growth = limit.saturating_mul(LIMITS_WITH_GROWTH).saturating_sub(others.total());
-        let room = limit.saturating_sub(others.enqueued).min(with_growth);
+        let room = limit
+            .saturating_sub(others.enqueued)
+            .min(self.legacy_backlog_room(limit, others));
         let allowed = match claim {
             Claim::New => allowance(room),
             _ => claim.part_of(room) + owner.backlog.size.growth,
@@ -77,7 +76,16 @@ impl Core {
         let own = self.tenants[tenant].backlog.size;
         // Enqueued jobs beyond a lowered limit do not shrink the pool, because they need it in order to finish.
         let pool = (limit / 2).saturating_mul(5).saturating_sub(all.enqueued.min(limit));
-        let room = pool.saturating_sub(all.growth - own.growth).max(limit / 64);
+        // Starts stop within the pool, but the attempts that are running by then must not lose their work.
+        let results = if matches!(claim, Claim::Wait | Claim::Progress) {
+            (limit / 2).max(RESULTS_MIN)
+        } else {
+            0
+        };
+        let room = pool
+            .saturating_add(results)
+            .saturating_sub(all.growth - own.growth)
+            .max(limit / 64);
         let allowed = claim.part_of(room);
         if own.growth + wanted <= allowed {
             return Ok(());
@@ -95,7 +103,7 @@ impl Core {
     #[inline]
     pub(super) fn may_double_growth(&self, tenant: TenantRef) -> bool {
         let growth = self.tenants[tenant].backlog.size.growth;
-        growth == 0 || self.check_growth(tenant, Claim::Progress, growth).is_ok()
+        growth == 0 || self.check_growth(tenant, Claim::Derived, growth).is_ok()
     }
 
     /// Checks that a tenant may add data that no job needs in order to finish, such as stack traces.

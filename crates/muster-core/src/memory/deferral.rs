@@ -27,6 +27,18 @@ const SHARERS_MAX: u32 = 8;
 /// The number of deferred lanes that are examined per log entry, on average.
 const LANES_PER_ENTRY: usize = 256;
 
+/// The number of jobs of one queue and kind that may run to completion in a full backlog.
+const FINISHING_PER_KIND: usize = 32;
+/// The same number for all jobs of a tenant.
+const FINISHING_MAX: usize = 1_024;
+
+/// The marks that deferred jobs and their lanes have in place of a rollout's mark. This one is for jobs that lack memory.
+const NO_MEMORY: LogIndex = LogIndex::MAX;
+/// The mark of jobs that have not grown yet, and wait until the backlog has room for that.
+const NOT_GROWN: LogIndex = LogIndex::MAX - 1;
+/// The mark of jobs that have grown, and wait for their turn to finish.
+const GROWN: LogIndex = LogIndex::MAX - 2;
+
 /// The limit for which a job is waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortage {
@@ -37,15 +49,12 @@ pub enum Shortage {
 }
 
 impl Shortage {
-    /// Returns the value that takes the place of a rollout's mark in a deferred job and its lane.
-    fn mark(self) -> LogIndex {
-        LogIndex::MAX - self as LogIndex
-    }
-
     pub(crate) fn of_mark(mark: LogIndex) -> Option<Self> {
-        [Self::Memory, Self::Backlog]
-            .into_iter()
-            .find(|shortage| shortage.mark() == mark)
+        match mark {
+            NO_MEMORY => Some(Self::Memory),
+            NOT_GROWN | GROWN => Some(Self::Backlog),
+            _ => None,
+        }
     }
 }
 
@@ -79,7 +88,7 @@ impl Core {
             && self.jobs[number].shortage().is_none()
             && !self.has_room(self.tenant_of_job(number), Claim::Derived)
         {
-            self.move_to_marked_lane(number, Shortage::Memory.mark());
+            self.move_to_marked_lane(number, NO_MEMORY);
         }
     }
 
@@ -94,38 +103,63 @@ impl Core {
             self.pause_starts(tenant, RECHECK_AFTER);
             return true;
         }
-        !self.may_start_new_job(&self.dispatch.lanes()[lane]) && self.defer_first_start(tenant, lane)
+        !self.may_double_growth(tenant) && self.defer_for_backlog(tenant, lane)
     }
 
-    /// Returns whether the backlog has room for the first attempt of a job, and for the started jobs to double their growth.
-    /// A kind without started jobs needs less, because those of other kinds may be waiting for it.
-    #[inline]
-    fn may_start_new_job(&self, lane: &Lane) -> bool {
-        self.may_double_growth(lane.tenant) || {
-            let kind = &self.tenants[lane.tenant].kinds[lane.kind];
-            kind.running + kind.delayed == 0 && self.check_growth(lane.tenant, Claim::New, 1).is_ok()
-        }
-    }
-
-    /// Defers the lane's next job unless it holds growth, and returns whether it must not start.
-    fn defer_first_start(&mut self, tenant: TenantRef, lane: LaneRef) -> bool {
+    /// Defers the lane's next job unless the backlog has room for it, and returns whether it must not start.
+    fn defer_for_backlog(&mut self, tenant: TenantRef, lane: LaneRef) -> bool {
         let Some(number) = self.first_of(tenant, lane) else {
             return false;
         };
         let spec = &self.jobs[number].spec;
-        if spec.origin == Origin::Parent || spec.sqs().is_some() || self.saved_work_of(spec.id) > 0 {
+        if spec.sqs().is_some() || self.tenants[tenant].row.finishing.iter().any(|(id, _)| *id == spec.id) {
             return false;
         }
-        // Any other growth is freed only if the job runs.
-        self.discard_diagnostics(number);
-        if self.jobs[number].charged().growth > 0 {
+        // Errors alone must not give a job precedence, or keep the pool full while it is deferred.
+        if self.jobs[number].charged().growth > 0 && spec.origin != Origin::Parent && self.saved_work_of(spec.id) == 0 {
+            self.discard_diagnostics(number);
+        }
+        let mark = if self.jobs[number].charged().growth > 0 {
+            GROWN
+        } else {
+            NOT_GROWN
+        };
+        if self.admit_next(lane, mark) {
             return false;
         }
         if self.may_move_more() {
-            self.move_counted(number, Shortage::Backlog.mark());
+            self.move_counted(number, mark);
         } else {
             self.pause_starts(tenant, 1);
         }
+        true
+    }
+
+    /// Returns whether the backlog has room for an attempt of the lane's next job.
+    fn admit_next(&mut self, number: LaneRef, mark: LogIndex) -> bool {
+        let lane = &self.dispatch.lanes()[number];
+        let (tenant, owner) = (lane.tenant, &self.tenants[lane.tenant]);
+        let kind = &owner.kinds[lane.kind];
+        if mark == NOT_GROWN {
+            // An idle kind gets one job at a time, because the started jobs of other kinds may be waiting for it.
+            let has_turn = || owner.live.running == 0 || self.check_growth(tenant, Claim::New, 1).is_ok();
+            return self.may_double_growth(tenant) || (kind.running + kind.delayed == 0 && has_turn());
+        }
+        if self.check_growth(tenant, Claim::Derived, 1).is_ok() {
+            return true;
+        }
+        // If all jobs took turns, they would all grow and none would finish. A few therefore run to completion.
+        let (group, finishing) = (
+            digest(&(&self.queues[lane.queue].name, &kind.name)),
+            &owner.row.finishing,
+        );
+        let has_place = finishing.len() < FINISHING_MAX
+            && finishing.iter().filter(|(_, own)| *own == group).count() < FINISHING_PER_KIND;
+        let Some(job) = has_place.then(|| self.first_of(tenant, number)).flatten() else {
+            return false;
+        };
+        self.tenants[tenant].row.finishing.push((self.jobs[job].spec.id, group));
+        self.mark_tenant(tenant);
         true
     }
 
@@ -156,13 +190,16 @@ impl Core {
         for (_, number) in lanes {
             let lane = &self.dispatch.lanes()[number];
             let (tenant, of_kind) = (lane.tenant, waiting.entry((lane.tenant, lane.kind)).or_default());
+            let mark = lane.canary;
             let most = if lane.shortage() == Some(Shortage::Backlog) {
                 SUPPLY
             } else {
                 MOVES_MAX.into()
             };
             for _ in 0..most.min(lane.available() as u64) {
-                let may_release = self.may_move_more() && self.may_release_from(number, *of_kind);
+                let may_release = self.may_move_more()
+                    && self.may_release_from(number, *of_kind)
+                    && (mark == NO_MEMORY || self.admit_next(number, mark));
                 let Some(job) = may_release.then(|| self.first_of(tenant, number)).flatten() else {
                     break;
                 };
@@ -172,14 +209,12 @@ impl Core {
         }
     }
 
-    /// Returns whether the next job of a deferred lane may be released, given the number of `deferred` jobs of its kind.
+    /// Returns whether there is memory for the next job of a deferred lane, given the number of `deferred` jobs of its kind.
     /// Beyond its share, a tenant gets only as many as its workers need, so that the released jobs have room to finish.
     fn may_release_from(&self, number: LaneRef, deferred: u64) -> bool {
         let lane = &self.dispatch.lanes()[number];
         let tenant = &self.tenants[lane.tenant];
-        if lane.shortage() == Some(Shortage::Backlog) && !self.may_start_new_job(lane) {
-            return false;
-        }
+
         let supply = (tenant.kinds[lane.kind].available - deferred)
             .min(self.queues[lane.queue].live.available - lane.available() as u64);
         let has_few_lanes = self.charged(MemoryCause::Routing, Some(tenant)) <= PROGRESS_MIN;

@@ -48,7 +48,10 @@ impl Core {
     /// memory, so that partly finished jobs cannot all wait for each other.
     fn check_result(&mut self, number: JobRef, memory: u64) -> Result<(), Refusal> {
         let tenant = self.tenant_of_job(number);
-        self.check_growth(tenant, Claim::Progress, memory)?;
+        // The backlog limits other jobs when they start, but a message cannot be deferred.
+        if self.jobs[number].spec.sqs().is_some() {
+            self.check_growth(tenant, Claim::Progress, memory)?;
+        }
         let running = self.tenants[tenant].backlog.running + memory;
         match self.check_claim(tenant, Claim::Progress, memory) {
             Err(_)

@@ -406,6 +406,8 @@ pub struct TenantRow {
     pub purged_jobs: u64,
     /// When the tenant was purged, or 0 if it was not. A purged tenant has no data and cannot be addressed by name.
     pub purged_at: Timestamp,
+    /// The jobs that may run to completion although the tenant's backlog is full, each with the hash of its queue and kind.
+    pub finishing: Vec<(JobId, u64)>,
 }
 
 /// A tenant's fair-queueing state in one fleet: the workers that serve the same tenants, queues and kinds.

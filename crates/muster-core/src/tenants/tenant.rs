@@ -169,6 +169,7 @@ impl Tenant {
             enqueue_arrival: 0,
             purged_jobs: 0,
             purged_at: 0,
+            finishing: Vec::new(),
         })
     }
 

@@ -292,6 +292,7 @@ fn tenant() -> TenantRow {
         enqueue_arrival: 1 << 69,
         purged_jobs: 9,
         purged_at: 1_700_000_000_900,
+        finishing: Vec::new(),
     }
 }
 

@@ -76,7 +76,7 @@ fn jobs_that_have_started_get_the_rest_of_the_backlog() {
     assert_eq!(shortage_of(&bed, 2), Some(Shortage::Backlog));
     bed.tick();
     assert_eq!(bed.keep(1, "b", &"x".repeat(10_000)), Reply::Done);
-    assert!(error_of(bed.keep(1, "c", &"x".repeat(20_000))).contains("backlog_limit"));
+    assert_eq!(bed.keep(1, "c", &"x".repeat(200_000)), Reply::Done);
     bed.end(1, succeeded());
     assert_eq!(bed.started(), [2]);
 }

@@ -6,7 +6,17 @@ use muster_core::*;
 use crate::plain::plain_job;
 
 /// Each kind other than `plain` and `follow` stores a step, waits as its name says, and stores another step.
-pub(super) const KINDS: [&str; 7] = ["plain", "follow", "sleep", "event", "signal", "child", "grandchild"];
+/// The kind `stages` sleeps between four steps.
+pub(super) const KINDS: [&str; 8] = [
+    "stages",
+    "plain",
+    "follow",
+    "sleep",
+    "event",
+    "signal",
+    "child",
+    "grandchild",
+];
 
 pub(super) enum Action {
     /// A command after which the attempt continues. Like an SDK, the handler repeats it if it is rejected.
@@ -48,7 +58,7 @@ pub(super) fn next_action(run: &Assignment, steps: &[Step], id: JobId) -> Action
                 children: vec![child(id, "plain"), child(id.redriven(), "plain")],
             });
         }
-        "sleep" => (NewWait::Sleep(1_000), vec![]),
+        "sleep" | "stages" => (NewWait::Sleep(1_000), vec![]),
         "event" => (
             NewWait::Event {
                 name: "paid".into(),
@@ -64,8 +74,9 @@ pub(super) fn next_action(run: &Assignment, steps: &[Step], id: JobId) -> Action
         "grandchild" => (NewWait::Child { detached: false }, vec![child(id, "child")]),
         _ => return done,
     };
+    let waits = if &*run.spec.kind == "stages" { 3 } else { 1 };
     match steps {
-        [_, wait] if wait.state == StepState::Pending => Action::End(AttemptOutcome::Suspended {
+        [.., wait] if wait.state == StepState::Pending => Action::End(AttemptOutcome::Suspended {
             steps: vec![wait.id()],
             count: 1,
         }),
@@ -74,7 +85,7 @@ pub(super) fn next_action(run: &Assignment, steps: &[Step], id: JobId) -> Action
             retryable: false,
             retry_after: 0,
         }),
-        [] | [_, _] => {
+        _ if steps.len().is_multiple_of(2) => {
             let step = Step {
                 name: steps.len().to_string().into(),
                 result: Bytes::from_static(&[0; 300]),
@@ -87,13 +98,13 @@ pub(super) fn next_action(run: &Assignment, steps: &[Step], id: JobId) -> Action
                 step,
             })))
         }
-        [_] => Action::Open(
+        _ if steps.len() < 2 * waits => Action::Open(
             StepCommand::Open(OpenSteps {
                 tenant,
                 job: own,
                 lease,
                 steps: vec![NewStep {
-                    name: "wait".into(),
+                    name: steps.len().to_string().into(),
                     wait,
                 }],
                 children,

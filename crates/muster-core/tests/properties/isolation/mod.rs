@@ -78,6 +78,14 @@ fn waiters_for_one_event_fill_the_share() {
 }
 
 #[test]
+fn functions_with_several_stages_outgrow_the_backlog() {
+    assert_fixed(&Scenario {
+        limits_backlog: true,
+        ..scenario(Container::Jobs, &[], "stages", Incident::None)
+    });
+}
+
+#[test]
 fn no_tenant_can_stop_another_or_itself() {
     let violation = |seed| {
         let scenario = Scenario::generate(seed);
