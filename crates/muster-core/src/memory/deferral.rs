@@ -111,10 +111,10 @@ impl Core {
         let Some(number) = self.first_of(tenant, lane) else {
             return false;
         };
-        let spec = &self.jobs[number].spec;
-        if spec.sqs().is_some() || self.tenants[tenant].row.finishing.iter().any(|(id, _)| *id == spec.id) {
+        if self.jobs[number].spec.sqs().is_some() || self.is_finishing(tenant, number) {
             return false;
         }
+        let spec = &self.jobs[number].spec;
         // Errors alone must not give a job precedence, or keep the pool full while it is deferred.
         if self.jobs[number].charged().growth > 0 && spec.origin != Origin::Parent && self.saved_work_of(spec.id) == 0 {
             self.discard_diagnostics(number);
@@ -133,6 +133,18 @@ impl Core {
             self.pause_starts(tenant, 1);
         }
         true
+    }
+
+    /// Returns whether a job, or an ancestor that may be waiting for it, was chosen to run to completion.
+    fn is_finishing(&mut self, tenant: TenantRef, number: JobRef) -> bool {
+        if self.tenants[tenant].row.finishing.is_empty() {
+            return false;
+        }
+        self.load_ancestors(number);
+        let finishing = &self.tenants[tenant].row.finishing;
+        self.ancestors(number, |_, _| true)
+            .iter()
+            .any(|job| finishing.iter().any(|(id, _)| *id == self.jobs[*job].spec.id))
     }
 
     /// Returns whether the backlog has room for an attempt of the lane's next job.

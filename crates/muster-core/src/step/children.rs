@@ -113,7 +113,7 @@ impl Core {
 
     /// Returns a job and its live ancestors, for as long as `follows` accepts an ancestor and its pending step. The list
     /// ends one level beyond the maximum depth.
-    fn ancestors(&self, job: JobRef, follows: impl Fn(JobRef, &Step) -> bool) -> Vec<JobRef> {
+    pub(crate) fn ancestors(&self, job: JobRef, follows: impl Fn(JobRef, &Step) -> bool) -> Vec<JobRef> {
         let chain = std::iter::successors(Some(job), |number| {
             let key = self.steps.parents_of(self.jobs[*number].spec.id).next()?;
             let (parent, step) = self.resident_number(key.0).zip(self.steps.get(key))?;
@@ -123,7 +123,7 @@ impl Core {
     }
 
     /// Loads the jobs that `ancestors` can return.
-    fn load_ancestors(&mut self, number: JobRef) {
+    pub(crate) fn load_ancestors(&mut self, number: JobRef) {
         let (tenant, mut job) = (self.tenant_of_job(number), self.jobs[number].spec.id);
         for _ in 0..CHILD_DEPTH_MAX {
             self.load_parent_of(tenant, job);

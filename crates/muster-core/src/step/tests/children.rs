@@ -163,8 +163,8 @@ fn chain_of_detached_children_exceeds_the_quota_only_to_the_maximum_depth() {
 }
 
 #[test]
-fn detached_children_may_exceed_the_backlog_share_up_to_twice_the_limit() {
-    let mut bed = running(job(1));
+fn detached_children_may_exceed_the_backlog_share_up_to_twice_the_limit_in_release_0_4() {
+    let mut bed = running_at(FOURTH_RELEASE, job(1));
     bed.backlog_limit = 10 * job(1).memory();
     let unserved = |id| JobSpec {
         kind: "unserved".into(),
@@ -243,8 +243,8 @@ fn large_result_is_not_stored_in_the_last_tenth_of_the_memory_in_release_0_4() {
 }
 
 #[test]
-fn steps_are_stored_until_the_backlog_reaches_twice_its_limit() {
-    let mut bed = running(job(1));
+fn steps_are_stored_until_the_backlog_reaches_twice_its_limit_in_release_0_4() {
+    let mut bed = running_at(FOURTH_RELEASE, job(1));
     let result = "x".repeat(100_000);
     bed.keep(1, "first", &result);
     bed.backlog_limit = 100_000;

@@ -6,8 +6,9 @@ use muster_core::*;
 use crate::plain::plain_job;
 
 /// Each kind other than `plain` and `follow` stores a step, waits as its name says, and stores another step.
-/// The kind `stages` sleeps between four steps.
-pub(super) const KINDS: [&str; 8] = [
+/// The kind `stages` sleeps between four steps, and `recursive` does so too, but its last wait is for a child of its own kind.
+pub(super) const KINDS: [&str; 9] = [
+    "recursive",
     "stages",
     "plain",
     "follow",
@@ -58,7 +59,10 @@ pub(super) fn next_action(run: &Assignment, steps: &[Step], id: JobId) -> Action
                 children: vec![child(id, "plain"), child(id.redriven(), "plain")],
             });
         }
-        "sleep" | "stages" => (NewWait::Sleep(1_000), vec![]),
+        "recursive" if run.spec.parent().is_none() && steps.len() == 5 => {
+            (NewWait::Child { detached: false }, vec![child(id, "recursive")])
+        }
+        "sleep" | "stages" | "recursive" => (NewWait::Sleep(1_000), vec![]),
         "event" => (
             NewWait::Event {
                 name: "paid".into(),
@@ -74,7 +78,11 @@ pub(super) fn next_action(run: &Assignment, steps: &[Step], id: JobId) -> Action
         "grandchild" => (NewWait::Child { detached: false }, vec![child(id, "child")]),
         _ => return done,
     };
-    let waits = if &*run.spec.kind == "stages" { 3 } else { 1 };
+    let waits = if matches!(&*run.spec.kind, "stages" | "recursive") {
+        3
+    } else {
+        1
+    };
     match steps {
         [.., wait] if wait.state == StepState::Pending => Action::End(AttemptOutcome::Suspended {
             steps: vec![wait.id()],

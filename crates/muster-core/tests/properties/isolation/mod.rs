@@ -79,10 +79,12 @@ fn waiters_for_one_event_fill_the_share() {
 
 #[test]
 fn functions_with_several_stages_outgrow_the_backlog() {
-    assert_fixed(&Scenario {
-        limits_backlog: true,
-        ..scenario(Container::Jobs, &[], "stages", Incident::None)
-    });
+    for kind in ["stages", "recursive"] {
+        assert_fixed(&Scenario {
+            limits_backlog: true,
+            ..scenario(Container::Jobs, &[], kind, Incident::None)
+        });
+    }
 }
 
 #[test]
