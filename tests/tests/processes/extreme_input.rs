@@ -75,7 +75,7 @@ async fn copies_of_an_event_stay_within_the_memory_limit() {
     let address = cluster.address(cluster.leader().await);
     let call = |rpc, message| call_json(&address, rpc, message);
     cluster.muster("tenant create other").await.assert_success();
-    // Only this event can free the waiting jobs, so it is accepted although its copies exceed the job memory.
+    // Only this event can free the waiting jobs, so it is accepted although its copies need most of the job memory.
     let waiting =
         |key| json!({ "jobs": vec![json!({ "kind": "report", "waitFor": { "name": "rates", "key": key } }); 700] });
     let event = |key, bytes| json!({ "name": "rates", "key": key, "payload": { "json": "x".repeat(bytes) } });

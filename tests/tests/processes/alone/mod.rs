@@ -7,6 +7,7 @@ mod lag;
 mod limits;
 #[cfg(target_os = "linux")]
 mod overload;
+mod purge;
 #[cfg(target_os = "linux")]
 mod slow_disk;
 mod starts;
