@@ -44,8 +44,9 @@ struct Due {
 /// Fires the timers and schedules that are due. Returns false if the caller should retry shortly.
 pub(crate) async fn tick(context: &Context, term: u64, decided: Instant) -> bool {
     // A burst of cold timers would otherwise make `apply` wait for a checkpoint, which delays all tenants.
-    let is_burst = |core: &Core| core.loaded_memory() > LOADED_MAX && core.first_timer().is_some_and(|due| due <= core.meta().now);
-if read(context.consensus.as_ref(), is_burst) == Some(true) {
+    let is_burst =
+        |core: &Core| core.loaded_memory() > LOADED_MAX && core.first_timer().is_some_and(|due| due <= core.meta().now);
+    if read(context.consensus.as_ref(), is_burst) == Some(true) {
         tokio::time::sleep(BURST_PAUSE).await;
     }
     let clock = context.consensus.clock();
