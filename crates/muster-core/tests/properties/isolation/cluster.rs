@@ -15,7 +15,7 @@ pub(super) const NOISY: &str = "default";
 const NOISY_ID: TenantId = TenantId(1);
 const QUIET: &str = "quiet";
 const SLOTS: u64 = 500;
-/// The number of rounds without a finished job after which the noisy tenant counts as stuck.
+/// The number of rounds without a finished job or step after which the noisy tenant counts as stuck.
 const STALL_MAX: usize = 150;
 
 pub(super) struct Cluster {
@@ -31,6 +31,8 @@ pub(super) struct Cluster {
     broken: Option<AttemptOutcome>,
     to_redrive: Vec<Arc<JobRow>>,
     to_signal: Vec<JobId>,
+    /// The number of steps that the noisy tenant has stored.
+    steps: u64,
     /// Whether the state that an earlier release left still exceeds the memory.
     is_overdrawn: bool,
     /// The first violation of the invariant.
@@ -54,6 +56,7 @@ impl Cluster {
             broken: None,
             to_redrive: Vec::new(),
             to_signal: Vec::new(),
+            steps: 0,
             is_overdrawn: false,
             violation: None,
         };
@@ -156,14 +159,17 @@ impl Cluster {
 
     /// Lets each running job take its next action.
     fn work(&mut self) {
-        let (mut commands, mut waits) = (Vec::new(), Vec::new());
+        let (mut commands, mut waits, mut steps) = (Vec::new(), Vec::new(), Vec::new());
         for run in self.running.clone().into_values() {
             let action = match self.broken.clone().filter(|_| &*run.spec.tenant == NOISY) {
                 Some(outcome) => Action::End(outcome),
                 None => next_action(&run, &self.core().steps_of(run.spec.id), self.mint()),
             };
             match action {
-                Action::Store(command) => commands.push(command),
+                Action::Store(command) => {
+                    steps.extend((&*run.spec.tenant == NOISY).then_some(commands.len()));
+                    commands.push(command);
+                }
                 Action::Open(command) => {
                     waits.push((commands.len(), run));
                     commands.push(command);
@@ -172,6 +178,7 @@ impl Cluster {
             }
         }
         let replies = self.apply(commands);
+        self.steps += steps.iter().filter(|at| replies[**at] == Reply::Done).count() as u64;
         waits.retain(|(at, _)| is_refused(&replies[*at]));
         if !waits.is_empty() {
             let reports = waits
@@ -341,12 +348,8 @@ impl Cluster {
             {
                 return;
             }
-            stalled = if noisy.totals.succeeded > finished {
-                0
-            } else {
-                stalled + 1
-            };
-            finished = noisy.totals.succeeded;
+            let before = std::mem::replace(&mut finished, noisy.totals.succeeded + self.steps);
+            stalled = if finished > before { 0 } else { stalled + 1 };
             self.require(stalled < STALL_MAX, "the noisy tenant is stuck");
         }
     }
