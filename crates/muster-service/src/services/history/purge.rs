@@ -1,7 +1,5 @@
 //! Purges finished jobs.
 
-use std::collections::HashSet;
-
 use muster_core::{Feature, HistoryCommand, JobFilter, JobId};
 use muster_proto::v1;
 use muster_raft::blocking;

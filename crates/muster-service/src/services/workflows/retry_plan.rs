@@ -1,6 +1,5 @@
 //! Decides whether a workflow can be retried, and which of its steps run again.
 
-use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
 
