@@ -235,7 +235,17 @@ mod tests {
             applied(20, std::iter::once(quota(1, 0, 0)).chain(jobs).collect())
         };
         accept(check, &|history| history.push(entry(Origin::Parent, 2)));
-        assert_detects(check, &[&|history| history.push(entry(Origin::Schedule, 2))]);
+        assert_detects(
+            check,
+            &[
+                &|history| history.push(entry(Origin::Schedule, 2)),
+                &|history| history.push(entry(Origin::Schedule, 3)),
+                &|history| {
+                    history.push(entry(Origin::Parent, 2));
+                    history.push(applied(21, vec![accepted(id(11), 0)]));
+                },
+            ],
+        );
     }
 
     #[test]
