@@ -78,7 +78,7 @@ fn jobs_that_have_started_get_the_rest_of_the_backlog() {
     assert_eq!(bed.keep(1, "b", &"x".repeat(10_000)), Reply::Done);
     assert_eq!(bed.keep(1, "c", &"x".repeat(200_000)), Reply::Done);
     bed.end(1, succeeded());
-    assert_eq!(bed.started(), [2]);
+    assert_eq!(bed.row(2).state, JobState::Running);
 }
 
 #[test]
