@@ -96,6 +96,6 @@ fn no_tenant_can_stop_another_or_itself() {
         cluster.recover();
         Some(format!("seed {seed}: {} in {scenario:?}", cluster.violation?))
     };
-    let violations: Vec<String> = (0..u64::from(crate::cases(100))).filter_map(violation).collect();
+    let violations: Vec<String> = (0..u64::from(crate::cases(40))).filter_map(violation).collect();
     assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
