@@ -1,6 +1,6 @@
 //! Models tenants' enqueue quotas by recounting their live jobs and bytes for each call.
 
-use muster_core::{Core, JobSpec, RateLimit, TenantId, Timestamp};
+use muster_core::{Core, Feature, JobSpec, RateLimit, TenantId, Timestamp};
 
 use super::limits::Bucket;
 use super::{Check, Model, Tenant};
@@ -62,8 +62,10 @@ impl Model {
     }
 
     pub fn take_enqueue_token(&mut self, tenant: TenantId) {
-        let now = self.now;
-        if let Some(rate) = &mut self.tenant_of(tenant).enqueue_rate {
+        let (now, keeps_debt) = (self.now, !Feature::Pacing.is_active_at(self.level));
+        if let Some(rate) = &mut self.tenant_of(tenant).enqueue_rate
+            && (keeps_debt || rate.allows(now, 1))
+        {
             rate.take(now, 1);
         }
     }
