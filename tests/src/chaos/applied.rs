@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-use muster_sim::history::{AppliedReader, Record, digest, machine_clock};
+use muster_sim::history::{AppliedReader, Effect, Record, digest, machine_clock};
 
 use crate::chaos::sqs;
 use crate::chaos::world::World;
@@ -58,14 +58,18 @@ impl AppliedLogs {
                 }
                 before = applied.at;
                 applied.at = applied.at.saturating_sub(began);
-                let text = serde_json::to_vec(&applied.effects).unwrap_or_default();
+                // A node observes only its resident jobs as unserved, and each node evicts different ones.
+                let is_replicated = |effect: &&Effect| !matches!(effect, Effect::Unserved { .. });
+                let replicated: Vec<_> = applied.effects.iter().filter(is_replicated).collect();
+                let text = serde_json::to_vec(&replicated).unwrap_or_default();
+                let is_repeat = effects.contains_key(&applied.index);
                 let (first, known) = *effects.entry(applied.index).or_insert((id, digest(&text)));
                 if known != digest(&text) {
                     world.complaints.add(format!(
                         "nodes {first} and {id} saw different effects of log index {}",
                         applied.index
                     ));
-                } else if first != id {
+                } else if is_repeat {
                     applied.effects.clear();
                 }
                 applied.effects.retain(|effect| !excluded.contains(effect));
