@@ -71,7 +71,7 @@ impl Core {
         used.jobs -= u64::from(replaces_job);
         let bytes = self.bytes_of_new(tenant, spec);
         let admitted = quota.admit(used, *own, bytes, self.meta.now);
-        // An excess that is tolerated must not hide one that the call causes on its own.
+        // An excess that is tolerated must not hide an excess that the call causes on its own.
         let alone = || {
             quota.admit(
                 &mut QuotaUse {

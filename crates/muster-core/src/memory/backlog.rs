@@ -11,7 +11,7 @@ use crate::core::Core;
 use crate::protocol::ids::{Name, TenantId};
 use crate::protocol::reply::Refusal;
 
-/// The least space beyond the pool for what running jobs produce. It holds the copies of the largest event.
+/// The least space beyond the pool for the output of running jobs. It holds the copies of the largest event.
 const RESULTS_MIN: u64 = 96 << 20;
 
 /// The reason why a tenant's backlog may not grow. All numbers are in bytes.

@@ -1,4 +1,4 @@
-//! Deferred jobs, which have been accepted but do not start until their tenant has room for them.
+//! Deferred jobs, which have been accepted but do not start until their tenant has space for them.
 //!
 //! A job with its own limit keys or labels needs a lane and limiters, which cannot be evicted. A deferred job is instead
 //! in a lane that it shares with all deferred jobs of its queue and kind, and that is not offered to workers.
@@ -34,7 +34,7 @@ const FINISHING_MAX: usize = 1_024;
 
 /// The marks that deferred jobs and their lanes have in place of a rollout's mark. This one is for jobs that lack memory.
 const NO_MEMORY: LogIndex = LogIndex::MAX;
-/// The mark of jobs that have not grown yet, and wait until the backlog has room for that.
+/// The mark of jobs that have not grown yet, and wait until the backlog has space for that.
 const NOT_GROWN: LogIndex = LogIndex::MAX - 1;
 /// The mark of jobs that have grown, and wait for their turn to finish.
 const GROWN: LogIndex = LogIndex::MAX - 2;
@@ -106,7 +106,7 @@ impl Core {
         !self.may_double_growth(tenant) && self.defer_for_backlog(tenant, lane)
     }
 
-    /// Defers the lane's next job unless the backlog has room for it, and returns whether it must not start.
+    /// Defers the lane's next job unless the backlog has space for it, and returns whether it must not start.
     fn defer_for_backlog(&mut self, tenant: TenantRef, lane: LaneRef) -> bool {
         let Some(number) = self.first_of(tenant, lane) else {
             return false;
@@ -147,7 +147,7 @@ impl Core {
             .any(|job| finishing.iter().any(|(id, _)| *id == self.jobs[*job].spec.id))
     }
 
-    /// Returns whether the backlog has room for an attempt of the lane's next job.
+    /// Returns whether the backlog has space for an attempt of the lane's next job.
     fn admit_next(&mut self, number: LaneRef, mark: LogIndex) -> bool {
         let lane = &self.dispatch.lanes()[number];
         let (tenant, owner) = (lane.tenant, &self.tenants[lane.tenant]);

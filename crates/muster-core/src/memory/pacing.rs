@@ -30,13 +30,13 @@ impl Core {
         })
     }
 
-    /// Returns whether a tenant's running jobs leave room for another one, or for their log lines.
+    /// Returns whether a tenant's running jobs leave space for another one, or for their log lines.
     pub(super) fn may_run_more(&self, tenant: TenantRef) -> bool {
         let running = self.tenants[tenant].backlog.running;
         running <= PROGRESS_MIN || running <= self.free_memory() / 4 || self.has_room(tenant, Claim::New)
     }
 
-    /// Returns whether a tenant's running pinned jobs leave room for more. Their payloads may be in files, but a checkpoint
+    /// Returns whether a tenant's running pinned jobs leave space for more. Their payloads may be in files, but a checkpoint
     /// needs all of them in memory if they finish together.
     pub(super) fn may_run_more_pinned(&self, tenant: TenantRef) -> bool {
         let limit = self.entry.memory.map_or(0, |budget| budget.limit);
@@ -145,7 +145,7 @@ impl Core {
         }
     }
 
-    /// Returns whether a job may start a single child although its tenant has no room for several.
+    /// Returns whether a job may start a single child although its tenant has no space for several.
     pub(crate) fn has_room_for_one_child(&mut self, parent: JobRef, child: &JobSpec) -> bool {
         if !self.has(Feature::Pacing) {
             return self.may_grow(parent, Growth::Progress);

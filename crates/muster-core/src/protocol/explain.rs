@@ -141,7 +141,7 @@ pub enum WaitReason {
         /// The first few of these steps.
         first: Vec<Step>,
     },
-    /// The job's tenant has no room for it to start.
+    /// The job's tenant has no space for it to start.
     Shortage(Shortage),
 }
 

@@ -354,7 +354,7 @@ impl Cluster {
         }
     }
 
-    /// Sends the awaited event, signals and redrives. Those that are rejected are sent again in the next round.
+    /// Sends the awaited event, signals and redrives. Rejected commands are sent again in the next round.
     fn wake_and_redrive(&mut self) {
         let (signalled, dead) = (
             std::mem::take(&mut self.to_signal),

@@ -5,7 +5,7 @@ use muster_core::*;
 
 use crate::plain::plain_job;
 
-/// Each kind other than `plain` and `follow` stores a step, waits as its name says, and stores another step.
+/// Each kind other than `plain` and `follow` stores a step, waits as its name specifies, and stores another step.
 /// The kind `stages` sleeps between four steps, and `recursive` does so too, but its last wait is for a child of its own kind.
 pub(super) const KINDS: [&str; 9] = [
     "recursive",
