@@ -30,7 +30,7 @@ class WorkRequest(_message.Message):
     def __init__(self, hello: _Optional[_Union[WorkerHello, _Mapping]] = ..., work: _Optional[_Union[WorkerFrame, _Mapping]] = ...) -> None: ...
 
 class WorkerHello(_message.Message):
-    __slots__ = ("name", "tenants", "queues", "kinds", "labels", "session_ttl", "slots", "message_bytes_max", "confirms_starts")
+    __slots__ = ("name", "tenants", "queues", "kinds", "labels", "session_ttl", "slots", "message_bytes_max", "confirms_starts", "reconnect_grace", "resume")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -47,6 +47,8 @@ class WorkerHello(_message.Message):
     SLOTS_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
     CONFIRMS_STARTS_FIELD_NUMBER: _ClassVar[int]
+    RECONNECT_GRACE_FIELD_NUMBER: _ClassVar[int]
+    RESUME_FIELD_NUMBER: _ClassVar[int]
     name: str
     tenants: _containers.RepeatedScalarFieldContainer[str]
     queues: _containers.RepeatedScalarFieldContainer[str]
@@ -56,7 +58,27 @@ class WorkerHello(_message.Message):
     slots: int
     message_bytes_max: int
     confirms_starts: bool
-    def __init__(self, name: _Optional[str] = ..., tenants: _Optional[_Iterable[str]] = ..., queues: _Optional[_Iterable[str]] = ..., kinds: _Optional[_Iterable[_Union[WorkerKind, _Mapping]]] = ..., labels: _Optional[_Mapping[str, str]] = ..., session_ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., slots: _Optional[int] = ..., message_bytes_max: _Optional[int] = ..., confirms_starts: bool = ...) -> None: ...
+    reconnect_grace: _duration_pb2.Duration
+    resume: WorkerResume
+    def __init__(self, name: _Optional[str] = ..., tenants: _Optional[_Iterable[str]] = ..., queues: _Optional[_Iterable[str]] = ..., kinds: _Optional[_Iterable[_Union[WorkerKind, _Mapping]]] = ..., labels: _Optional[_Mapping[str, str]] = ..., session_ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., slots: _Optional[int] = ..., message_bytes_max: _Optional[int] = ..., confirms_starts: bool = ..., reconnect_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., resume: _Optional[_Union[WorkerResume, _Mapping]] = ...) -> None: ...
+
+class WorkerResume(_message.Message):
+    __slots__ = ("token", "sequence", "leases")
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    LEASES_FIELD_NUMBER: _ClassVar[int]
+    token: bytes
+    sequence: int
+    leases: _containers.RepeatedCompositeFieldContainer[HeldLease]
+    def __init__(self, token: _Optional[bytes] = ..., sequence: _Optional[int] = ..., leases: _Optional[_Iterable[_Union[HeldLease, _Mapping]]] = ...) -> None: ...
+
+class HeldLease(_message.Message):
+    __slots__ = ("job_id", "fence")
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    FENCE_FIELD_NUMBER: _ClassVar[int]
+    job_id: str
+    fence: int
+    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ...) -> None: ...
 
 class WorkerKind(_message.Message):
     __slots__ = ("kind", "min_version", "max_version")
@@ -209,14 +231,18 @@ class WorkResponse(_message.Message):
     def __init__(self, welcome: _Optional[_Union[WorkerWelcome, _Mapping]] = ..., work: _Optional[_Union[NodeFrame, _Mapping]] = ...) -> None: ...
 
 class WorkerWelcome(_message.Message):
-    __slots__ = ("session_id", "node_id", "session_ttl")
+    __slots__ = ("session_id", "node_id", "session_ttl", "resume_token", "resumed")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_TTL_FIELD_NUMBER: _ClassVar[int]
+    RESUME_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    RESUMED_FIELD_NUMBER: _ClassVar[int]
     session_id: str
     node_id: int
     session_ttl: _duration_pb2.Duration
-    def __init__(self, session_id: _Optional[str] = ..., node_id: _Optional[int] = ..., session_ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    resume_token: bytes
+    resumed: bool
+    def __init__(self, session_id: _Optional[str] = ..., node_id: _Optional[int] = ..., session_ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., resume_token: _Optional[bytes] = ..., resumed: bool = ...) -> None: ...
 
 class NodeFrame(_message.Message):
     __slots__ = ("jobs", "acks", "stops", "go_elsewhere", "drained")

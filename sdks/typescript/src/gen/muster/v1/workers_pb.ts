@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file muster/v1/workers.proto.
  */
 export const file_muster_v1_workers: GenFile = /*@__PURE__*/
-  fileDesc("ChdtdXN0ZXIvdjEvd29ya2Vycy5wcm90bxIJbXVzdGVyLnYxImcKC1dvcmtSZXF1ZXN0EicKBWhlbGxvGAEgASgLMhYubXVzdGVyLnYxLldvcmtlckhlbGxvSAASJgoEd29yaxgCIAEoCzIWLm11c3Rlci52MS5Xb3JrZXJGcmFtZUgAQgcKBWZyYW1lIrgCCgtXb3JrZXJIZWxsbxIMCgRuYW1lGAEgASgJEg8KB3RlbmFudHMYAiADKAkSDgoGcXVldWVzGAMgAygJEiQKBWtpbmRzGAQgAygLMhUubXVzdGVyLnYxLldvcmtlcktpbmQSMgoGbGFiZWxzGAUgAygLMiIubXVzdGVyLnYxLldvcmtlckhlbGxvLkxhYmVsc0VudHJ5Ei4KC3Nlc3Npb25fdHRsGAYgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg0KBXNsb3RzGAcgASgNEhkKEW1lc3NhZ2VfYnl0ZXNfbWF4GAggASgNEhcKD2NvbmZpcm1zX3N0YXJ0cxgJIAEoCBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIkQKCldvcmtlcktpbmQSDAoEa2luZBgBIAEoCRITCgttaW5fdmVyc2lvbhgCIAEoDRITCgttYXhfdmVyc2lvbhgDIAEoDSK5AQoLV29ya2VyRnJhbWUSKQoHcmVwb3J0cxgBIAMoCzIYLm11c3Rlci52MS5BdHRlbXB0UmVwb3J0Eg8KB2NyZWRpdHMYAiABKA0SDQoFcXVpZXQYAyABKAgSCwoDYnllGAQgASgIEiEKBW5vdGVzGAUgAygLMhIubXVzdGVyLnYxLkpvYk5vdGUSLwoJYWJhbmRvbmVkGAYgASgLMhwubXVzdGVyLnYxLkFiYW5kb25lZEF0dGVtcHRzIkIKEUFiYW5kb25lZEF0dGVtcHRzEi0KCGF0dGVtcHRzGAEgAygLMhsubXVzdGVyLnYxLkFiYW5kb25lZEF0dGVtcHQiyAEKB0pvYk5vdGUSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEhcKCmNoZWNrcG9pbnQYAyABKAxIAIgBARIlCghwcm9ncmVzcxgEIAEoCzITLm11c3Rlci52MS5Qcm9ncmVzcxIvCg9jaGVja3BvaW50X2pzb24YBSABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSHgoDbG9nGEsgASgLMhEubXVzdGVyLnYxLkpvYkxvZ0INCgtfY2hlY2twb2ludCI0ChBIZWFydGJlYXRSZXF1ZXN0EiAKBG5vdGUYASABKAsyEi5tdXN0ZXIudjEuSm9iTm90ZSJXChFIZWFydGJlYXRSZXNwb25zZRIUCgxjYW5jZWxfYXNrZWQYASABKAgSLAoJdGltZV9sZWZ0GAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIuMCCg1BdHRlbXB0UmVwb3J0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIpCglzdWNjZWVkZWQYAyABKAsyFC5tdXN0ZXIudjEuU3VjY2VlZGVkSAASIwoGZmFpbGVkGAQgASgLMhEubXVzdGVyLnYxLkZhaWxlZEgAEikKCXByZWVtcHRlZBgFIAEoCzIULm11c3Rlci52MS5QcmVlbXB0ZWRIABIlCgdzbm9vemVkGAYgASgLMhIubXVzdGVyLnYxLlNub296ZWRIABIwCgljYW5jZWxsZWQYByABKAsyGy5tdXN0ZXIudjEuQXR0ZW1wdENhbmNlbGxlZEgAEikKCXRocm90dGxlZBgIIAEoCzIULm11c3Rlci52MS5UaHJvdHRsZWRIABIpCglzdXNwZW5kZWQYCSABKAsyFC5tdXN0ZXIudjEuU3VzcGVuZGVkSABCCQoHb3V0Y29tZSJuCglTdWNjZWVkZWQSDgoGcmVzdWx0GAEgASgMEisKC3Jlc3VsdF9qc29uGAIgASgLMhYuZ29vZ2xlLnByb3RvYnVmLlZhbHVlEiQKCGNoaWxkcmVuGAMgAygLMhIubXVzdGVyLnYxLkpvYlNwZWMimgEKBkZhaWxlZBIiCgVlcnJvchgBIAEoCzITLm11c3Rlci52MS5Kb2JFcnJvchIVCg1ub3RfcmV0cnlhYmxlGAIgASgIEi4KC3JldHJ5X2FmdGVyGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg8KB2NyYXNoZWQYBCABKAgSFAoMZmFpbGVkX3N0ZXBzGAUgAygJIjwKCVN1c3BlbmRlZBIgCgVzdGVwcxgBIAMoCzIRLm11c3Rlci52MS5TdGVwSWQSDQoFY291bnQYAiABKA0iCwoJUHJlZW1wdGVkIlcKB1Nub296ZWQSKAoFZGVsYXkYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SIgoFZXJyb3IYAiABKAsyEy5tdXN0ZXIudjEuSm9iRXJyb3IiEgoQQXR0ZW1wdENhbmNlbGxlZCJsCglUaHJvdHRsZWQSCwoDa2V5GAEgASgJEi4KC3JldHJ5X2FmdGVyGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEiIKBWVycm9yGAMgASgLMhMubXVzdGVyLnYxLkpvYkVycm9yImoKDFdvcmtSZXNwb25zZRIrCgd3ZWxjb21lGAEgASgLMhgubXVzdGVyLnYxLldvcmtlcldlbGNvbWVIABIkCgR3b3JrGAIgASgLMhQubXVzdGVyLnYxLk5vZGVGcmFtZUgAQgcKBWZyYW1lImQKDVdvcmtlcldlbGNvbWUSEgoKc2Vzc2lvbl9pZBgBIAEoCRIPCgdub2RlX2lkGAIgASgEEi4KC3Nlc3Npb25fdHRsGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIqEBCglOb2RlRnJhbWUSIgoEam9icxgBIAMoCzIULm11c3Rlci52MS5MZWFzZWRKb2ISIgoEYWNrcxgCIAMoCzIULm11c3Rlci52MS5SZXBvcnRBY2sSJQoFc3RvcHMYAyADKAsyFi5tdXN0ZXIudjEuU3RvcEF0dGVtcHQSFAoMZ29fZWxzZXdoZXJlGAQgASgIEg8KB2RyYWluZWQYBSABKAgi2AYKCUxlYXNlZEpvYhIKCgJpZBgBIAEoCRIOCgZ0ZW5hbnQYAiABKAkSDQoFcXVldWUYAyABKAkSDAoEa2luZBgEIAEoCRIWCg5zY2hlbWFfdmVyc2lvbhgFIAEoDRIjCgdwYXlsb2FkGAYgASgLMhIubXVzdGVyLnYxLlBheWxvYWQSNAoIbWV0YWRhdGEYByADKAsyIi5tdXN0ZXIudjEuTGVhc2VkSm9iLk1ldGFkYXRhRW50cnkSDQoFZmVuY2UYCCABKAQSDwoHYXR0ZW1wdBgJIAEoDRIsCghkZWFkbGluZRgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASMAoMYXZhaWxhYmxlX2F0GAsgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIUCgxtYXhfYXR0ZW1wdHMYDCABKA0SEgoKbGltaXRfa2V5cxgNIAMoCRIUCgxvcmRlcmluZ19rZXkYDiABKAkSEAoIc2VxdWVuY2UYDyABKAQSDQoFc2xvdHMYECABKA0SLAoJdGltZV9sZWZ0GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhIKCmNoZWNrcG9pbnQYEiABKAwSLwoPY2hlY2twb2ludF9qc29uGBMgASgLMhYuZ29vZ2xlLnByb3RvYnVmLlZhbHVlEh4KBXN0ZXBzGBQgAygLMg8ubXVzdGVyLnYxLlN0ZXASNAoRaGVhcnRiZWF0X3RpbWVvdXQYPCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SKAoHcGFyZW50cxhQIAMoCzIXLm11c3Rlci52MS5QYXJlbnRSZXN1bHQSDQoFYmF0Y2gYWiABKAkSJwoFZXZlbnQYWyABKAsyGC5tdXN0ZXIudjEuUmVjZWl2ZWRFdmVudBIPCgdzdXNwZWN0GFwgASgIEicKCWlzb2xhdGlvbhhdIAEoDjIULm11c3Rlci52MS5Jc29sYXRpb24SKAoIdGltZWxpbmUYlgEgAygLMhUubXVzdGVyLnYxLlN0ZXBSZWNvcmQaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIskBCglSZXBvcnRBY2sSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEisKBnJlc3VsdBgDIAEoDjIbLm11c3Rlci52MS5SZXBvcnRBY2suUmVzdWx0EiIKBXN0YXRlGAQgASgOMhMubXVzdGVyLnYxLkpvYlN0YXRlIkwKBlJlc3VsdBIWChJSRVNVTFRfVU5TUEVDSUZJRUQQABITCg9SRVNVTFRfQUNDRVBURUQQARIVChFSRVNVTFRfTEVBU0VfTE9TVBACIqcBCgtTdG9wQXR0ZW1wdBIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQSLQoGcmVhc29uGAMgASgOMh0ubXVzdGVyLnYxLlN0b3BBdHRlbXB0LlJlYXNvbiJKCgZSZWFzb24SFgoSUkVBU09OX1VOU1BFQ0lGSUVEEAASEQoNUkVBU09OX0NBTkNFTBABEhUKEVJFQVNPTl9MRUFTRV9MT1NUEAIivQIKEEZldGNoSm9ic1JlcXVlc3QSJAoFa2luZHMYASADKAsyFS5tdXN0ZXIudjEuV29ya2VyS2luZBIOCgZxdWV1ZXMYAiADKAkSNwoGbGFiZWxzGAMgAygLMicubXVzdGVyLnYxLkZldGNoSm9ic1JlcXVlc3QuTGFiZWxzRW50cnkSDQoFc2xvdHMYBCABKA0SJwoEd2FpdBgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIsCglsZWFzZV9mb3IYBiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDAoEbmFtZRgHIAEoCRIXCg9jb25maXJtc19zdGFydHMYCCABKAgaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASI3ChFGZXRjaEpvYnNSZXNwb25zZRIiCgRqb2JzGAEgAygLMhQubXVzdGVyLnYxLkxlYXNlZEpvYiJAChRSZXBvcnRBdHRlbXB0UmVxdWVzdBIoCgZyZXBvcnQYASABKAsyGC5tdXN0ZXIudjEuQXR0ZW1wdFJlcG9ydCI7ChVSZXBvcnRBdHRlbXB0UmVzcG9uc2USIgoFc3RhdGUYASABKA4yEy5tdXN0ZXIudjEuSm9iU3RhdGUicwoPS2VlcFN0ZXBSZXF1ZXN0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIdCgRzdGVwGAMgASgLMg8ubXVzdGVyLnYxLlN0ZXASIgoFZXJyb3IYBCABKAsyEy5tdXN0ZXIudjEuSm9iRXJyb3IiEgoQS2VlcFN0ZXBSZXNwb25zZSJsChBPcGVuU3RlcHNSZXF1ZXN0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIhCgVzdGVwcxgDIAMoCzISLm11c3Rlci52MS5OZXdTdGVwEhYKDmFmdGVyX3Bvc2l0aW9uGAQgASgNIr0BCgdOZXdTdGVwEgwKBG5hbWUYASABKAkSJQoFdGltZXIYAiABKAsyFC5tdXN0ZXIudjEuVGltZXJTdGVwSAASJQoFZXZlbnQYAyABKAsyFC5tdXN0ZXIudjEuRXZlbnRTdGVwSAASJQoFY2hpbGQYBCABKAsyFC5tdXN0ZXIudjEuQ2hpbGRTdGVwSAASJwoGc2lnbmFsGAUgASgLMhUubXVzdGVyLnYxLlNpZ25hbFN0ZXBIAEIGCgR3YWl0Il0KCVRpbWVyU3RlcBIoCgVkZWxheRgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhImCgJhdBgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAidwoJRXZlbnRTdGVwEgwKBG5hbWUYASABKAkSCwoDa2V5GAIgASgJEioKB3RpbWVvdXQYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEAoIb25seV9uZXcYBCABKAgSEQoJY29udGludWVzGAUgASgJIjwKCUNoaWxkU3RlcBIfCgNqb2IYASABKAsyEi5tdXN0ZXIudjEuSm9iU3BlYxIOCgZkZXRhY2gYAiABKAgiSAoKU2lnbmFsU3RlcBIOCgZudW1iZXIYASABKA0SKgoHdGltZW91dBgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiI5ChFPcGVuU3RlcHNSZXNwb25zZRIkCgVzdGVwcxgBIAMoCzIVLm11c3Rlci52MS5TdGVwUmVjb3JkIjQKE0NvbmZpcm1TdGFydFJlcXVlc3QSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEIkQKFENvbmZpcm1TdGFydFJlc3BvbnNlEiwKCXRpbWVfbGVmdBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJhChJTZXRMZWFzZUVuZFJlcXVlc3QSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEiwKCXRpbWVfbGVmdBgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJDChNTZXRMZWFzZUVuZFJlc3BvbnNlEiwKCXRpbWVfbGVmdBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJBChJMaXN0V29ya2Vyc1JlcXVlc3QSKwoLY29uc2lzdGVuY3kYASABKA4yFi5tdXN0ZXIudjEuQ29uc2lzdGVuY3kiZgoTTGlzdFdvcmtlcnNSZXNwb25zZRImCgd3b3JrZXJzGAEgAygLMhUubXVzdGVyLnYxLldvcmtlckluZm8SJwoJZnJlc2huZXNzGAIgASgLMhQubXVzdGVyLnYxLkZyZXNobmVzcyKpAwoKV29ya2VySW5mbxISCgpzZXNzaW9uX2lkGAEgASgJEgwKBG5hbWUYAiABKAkSDwoHbm9kZV9pZBgDIAEoBBIPCgd0ZW5hbnRzGAQgAygJEg4KBnF1ZXVlcxgFIAMoCRIkCgVraW5kcxgGIAMoCzIVLm11c3Rlci52MS5Xb3JrZXJLaW5kEjEKBmxhYmVscxgHIAMoCzIhLm11c3Rlci52MS5Xb3JrZXJJbmZvLkxhYmVsc0VudHJ5Ei0KCW9wZW5lZF9hdBgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDwoHcnVubmluZxgJIAEoDRIPCgdjcmVkaXRzGAogASgNEg0KBXF1aWV0GAsgASgIEg0KBXNsb3RzGAwgASgNEg8KB2dhdGhlcnMYDSABKA0SDwoHZHJhaW5lZBgOIAEoCBIuCglhYmFuZG9uZWQYDyADKAsyGy5tdXN0ZXIudjEuQWJhbmRvbmVkQXR0ZW1wdBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIlMKEEdldFdvcmtlclJlcXVlc3QSEgoKc2Vzc2lvbl9pZBgBIAEoCRIrCgtjb25zaXN0ZW5jeRgCIAEoDjIWLm11c3Rlci52MS5Db25zaXN0ZW5jeSLMAQoRR2V0V29ya2VyUmVzcG9uc2USJQoGd29ya2VyGAEgASgLMhUubXVzdGVyLnYxLldvcmtlckluZm8SKQoHcnVubmluZxgCIAMoCzIYLm11c3Rlci52MS5Xb3JrZXJBdHRlbXB0EigKBnJlY2VudBgDIAMoCzIYLm11c3Rlci52MS5Xb3JrZXJBdHRlbXB0EhIKCmluY29tcGxldGUYBCABKAgSJwoJZnJlc2huZXNzGAUgASgLMhQubXVzdGVyLnYxLkZyZXNobmVzcyJSCg1Xb3JrZXJBdHRlbXB0Eg4KBmpvYl9pZBgBIAEoCRIMCgRraW5kGAIgASgJEiMKB2F0dGVtcHQYAyABKAsyEi5tdXN0ZXIudjEuQXR0ZW1wdCIoChJEcmFpbldvcmtlclJlcXVlc3QSEgoKc2Vzc2lvbl9pZBgBIAEoCSImChNEcmFpbldvcmtlclJlc3BvbnNlEg8KB3J1bm5pbmcYASABKA0qUwoJSXNvbGF0aW9uEhkKFUlTT0xBVElPTl9VTlNQRUNJRklFRBAAEhUKEUlTT0xBVElPTl9QUk9DRVNTEAESFAoQSVNPTEFUSU9OX1dPUktFUhACMoIHCg1Xb3JrZXJTZXJ2aWNlEkEKBFdvcmsSFi5tdXN0ZXIudjEuV29ya1JlcXVlc3QaFy5tdXN0ZXIudjEuV29ya1Jlc3BvbnNlIgTogSYFKAEwARJMCglGZXRjaEpvYnMSGy5tdXN0ZXIudjEuRmV0Y2hKb2JzUmVxdWVzdBocLm11c3Rlci52MS5GZXRjaEpvYnNSZXNwb25zZSIE6IEmBRJYCg1SZXBvcnRBdHRlbXB0Eh8ubXVzdGVyLnYxLlJlcG9ydEF0dGVtcHRSZXF1ZXN0GiAubXVzdGVyLnYxLlJlcG9ydEF0dGVtcHRSZXNwb25zZSIE6IEmBRJMCglIZWFydGJlYXQSGy5tdXN0ZXIudjEuSGVhcnRiZWF0UmVxdWVzdBocLm11c3Rlci52MS5IZWFydGJlYXRSZXNwb25zZSIE6IEmBRJJCghLZWVwU3RlcBIaLm11c3Rlci52MS5LZWVwU3RlcFJlcXVlc3QaGy5tdXN0ZXIudjEuS2VlcFN0ZXBSZXNwb25zZSIE6IEmBRJMCglPcGVuU3RlcHMSGy5tdXN0ZXIudjEuT3BlblN0ZXBzUmVxdWVzdBocLm11c3Rlci52MS5PcGVuU3RlcHNSZXNwb25zZSIE6IEmBRJVCgxDb25maXJtU3RhcnQSHi5tdXN0ZXIudjEuQ29uZmlybVN0YXJ0UmVxdWVzdBofLm11c3Rlci52MS5Db25maXJtU3RhcnRSZXNwb25zZSIE6IEmBRJSCgtTZXRMZWFzZUVuZBIdLm11c3Rlci52MS5TZXRMZWFzZUVuZFJlcXVlc3QaHi5tdXN0ZXIudjEuU2V0TGVhc2VFbmRSZXNwb25zZSIE6IEmBRJSCgtMaXN0V29ya2VycxIdLm11c3Rlci52MS5MaXN0V29ya2Vyc1JlcXVlc3QaHi5tdXN0ZXIudjEuTGlzdFdvcmtlcnNSZXNwb25zZSIE6IEmAhJMCglHZXRXb3JrZXISGy5tdXN0ZXIudjEuR2V0V29ya2VyUmVxdWVzdBocLm11c3Rlci52MS5HZXRXb3JrZXJSZXNwb25zZSIE6IEmAhJSCgtEcmFpbldvcmtlchIdLm11c3Rlci52MS5EcmFpbldvcmtlclJlcXVlc3QaHi5tdXN0ZXIudjEuRHJhaW5Xb3JrZXJSZXNwb25zZSIE6IEmBmIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_struct, file_google_protobuf_timestamp, file_muster_v1_jobs, file_muster_v1_rights, file_muster_v1_workflows]);
+  fileDesc("ChdtdXN0ZXIvdjEvd29ya2Vycy5wcm90bxIJbXVzdGVyLnYxImcKC1dvcmtSZXF1ZXN0EicKBWhlbGxvGAEgASgLMhYubXVzdGVyLnYxLldvcmtlckhlbGxvSAASJgoEd29yaxgCIAEoCzIWLm11c3Rlci52MS5Xb3JrZXJGcmFtZUgAQgcKBWZyYW1lIpUDCgtXb3JrZXJIZWxsbxIMCgRuYW1lGAEgASgJEg8KB3RlbmFudHMYAiADKAkSDgoGcXVldWVzGAMgAygJEiQKBWtpbmRzGAQgAygLMhUubXVzdGVyLnYxLldvcmtlcktpbmQSMgoGbGFiZWxzGAUgAygLMiIubXVzdGVyLnYxLldvcmtlckhlbGxvLkxhYmVsc0VudHJ5Ei4KC3Nlc3Npb25fdHRsGAYgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg0KBXNsb3RzGAcgASgNEhkKEW1lc3NhZ2VfYnl0ZXNfbWF4GAggASgNEhcKD2NvbmZpcm1zX3N0YXJ0cxgJIAEoCBIyCg9yZWNvbm5lY3RfZ3JhY2UYCiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJwoGcmVzdW1lGAsgASgLMhcubXVzdGVyLnYxLldvcmtlclJlc3VtZRotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIlUKDFdvcmtlclJlc3VtZRINCgV0b2tlbhgBIAEoDBIQCghzZXF1ZW5jZRgCIAEoDRIkCgZsZWFzZXMYAyADKAsyFC5tdXN0ZXIudjEuSGVsZExlYXNlIioKCUhlbGRMZWFzZRIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQiRAoKV29ya2VyS2luZBIMCgRraW5kGAEgASgJEhMKC21pbl92ZXJzaW9uGAIgASgNEhMKC21heF92ZXJzaW9uGAMgASgNIrkBCgtXb3JrZXJGcmFtZRIpCgdyZXBvcnRzGAEgAygLMhgubXVzdGVyLnYxLkF0dGVtcHRSZXBvcnQSDwoHY3JlZGl0cxgCIAEoDRINCgVxdWlldBgDIAEoCBILCgNieWUYBCABKAgSIQoFbm90ZXMYBSADKAsyEi5tdXN0ZXIudjEuSm9iTm90ZRIvCglhYmFuZG9uZWQYBiABKAsyHC5tdXN0ZXIudjEuQWJhbmRvbmVkQXR0ZW1wdHMiQgoRQWJhbmRvbmVkQXR0ZW1wdHMSLQoIYXR0ZW1wdHMYASADKAsyGy5tdXN0ZXIudjEuQWJhbmRvbmVkQXR0ZW1wdCLIAQoHSm9iTm90ZRIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQSFwoKY2hlY2twb2ludBgDIAEoDEgAiAEBEiUKCHByb2dyZXNzGAQgASgLMhMubXVzdGVyLnYxLlByb2dyZXNzEi8KD2NoZWNrcG9pbnRfanNvbhgFIAEoCzIWLmdvb2dsZS5wcm90b2J1Zi5WYWx1ZRIeCgNsb2cYSyABKAsyES5tdXN0ZXIudjEuSm9iTG9nQg0KC19jaGVja3BvaW50IjQKEEhlYXJ0YmVhdFJlcXVlc3QSIAoEbm90ZRgBIAEoCzISLm11c3Rlci52MS5Kb2JOb3RlIlcKEUhlYXJ0YmVhdFJlc3BvbnNlEhQKDGNhbmNlbF9hc2tlZBgBIAEoCBIsCgl0aW1lX2xlZnQYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24i4wIKDUF0dGVtcHRSZXBvcnQSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEikKCXN1Y2NlZWRlZBgDIAEoCzIULm11c3Rlci52MS5TdWNjZWVkZWRIABIjCgZmYWlsZWQYBCABKAsyES5tdXN0ZXIudjEuRmFpbGVkSAASKQoJcHJlZW1wdGVkGAUgASgLMhQubXVzdGVyLnYxLlByZWVtcHRlZEgAEiUKB3Nub296ZWQYBiABKAsyEi5tdXN0ZXIudjEuU25vb3plZEgAEjAKCWNhbmNlbGxlZBgHIAEoCzIbLm11c3Rlci52MS5BdHRlbXB0Q2FuY2VsbGVkSAASKQoJdGhyb3R0bGVkGAggASgLMhQubXVzdGVyLnYxLlRocm90dGxlZEgAEikKCXN1c3BlbmRlZBgJIAEoCzIULm11c3Rlci52MS5TdXNwZW5kZWRIAEIJCgdvdXRjb21lIm4KCVN1Y2NlZWRlZBIOCgZyZXN1bHQYASABKAwSKwoLcmVzdWx0X2pzb24YAiABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSJAoIY2hpbGRyZW4YAyADKAsyEi5tdXN0ZXIudjEuSm9iU3BlYyKaAQoGRmFpbGVkEiIKBWVycm9yGAEgASgLMhMubXVzdGVyLnYxLkpvYkVycm9yEhUKDW5vdF9yZXRyeWFibGUYAiABKAgSLgoLcmV0cnlfYWZ0ZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDwoHY3Jhc2hlZBgEIAEoCBIUCgxmYWlsZWRfc3RlcHMYBSADKAkiPAoJU3VzcGVuZGVkEiAKBXN0ZXBzGAEgAygLMhEubXVzdGVyLnYxLlN0ZXBJZBINCgVjb3VudBgCIAEoDSILCglQcmVlbXB0ZWQiVwoHU25vb3plZBIoCgVkZWxheRgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIiCgVlcnJvchgCIAEoCzITLm11c3Rlci52MS5Kb2JFcnJvciISChBBdHRlbXB0Q2FuY2VsbGVkImwKCVRocm90dGxlZBILCgNrZXkYASABKAkSLgoLcmV0cnlfYWZ0ZXIYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SIgoFZXJyb3IYAyABKAsyEy5tdXN0ZXIudjEuSm9iRXJyb3IiagoMV29ya1Jlc3BvbnNlEisKB3dlbGNvbWUYASABKAsyGC5tdXN0ZXIudjEuV29ya2VyV2VsY29tZUgAEiQKBHdvcmsYAiABKAsyFC5tdXN0ZXIudjEuTm9kZUZyYW1lSABCBwoFZnJhbWUiiwEKDVdvcmtlcldlbGNvbWUSEgoKc2Vzc2lvbl9pZBgBIAEoCRIPCgdub2RlX2lkGAIgASgEEi4KC3Nlc3Npb25fdHRsGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhQKDHJlc3VtZV90b2tlbhgEIAEoDBIPCgdyZXN1bWVkGAUgASgIIqEBCglOb2RlRnJhbWUSIgoEam9icxgBIAMoCzIULm11c3Rlci52MS5MZWFzZWRKb2ISIgoEYWNrcxgCIAMoCzIULm11c3Rlci52MS5SZXBvcnRBY2sSJQoFc3RvcHMYAyADKAsyFi5tdXN0ZXIudjEuU3RvcEF0dGVtcHQSFAoMZ29fZWxzZXdoZXJlGAQgASgIEg8KB2RyYWluZWQYBSABKAgi2AYKCUxlYXNlZEpvYhIKCgJpZBgBIAEoCRIOCgZ0ZW5hbnQYAiABKAkSDQoFcXVldWUYAyABKAkSDAoEa2luZBgEIAEoCRIWCg5zY2hlbWFfdmVyc2lvbhgFIAEoDRIjCgdwYXlsb2FkGAYgASgLMhIubXVzdGVyLnYxLlBheWxvYWQSNAoIbWV0YWRhdGEYByADKAsyIi5tdXN0ZXIudjEuTGVhc2VkSm9iLk1ldGFkYXRhRW50cnkSDQoFZmVuY2UYCCABKAQSDwoHYXR0ZW1wdBgJIAEoDRIsCghkZWFkbGluZRgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASMAoMYXZhaWxhYmxlX2F0GAsgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIUCgxtYXhfYXR0ZW1wdHMYDCABKA0SEgoKbGltaXRfa2V5cxgNIAMoCRIUCgxvcmRlcmluZ19rZXkYDiABKAkSEAoIc2VxdWVuY2UYDyABKAQSDQoFc2xvdHMYECABKA0SLAoJdGltZV9sZWZ0GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhIKCmNoZWNrcG9pbnQYEiABKAwSLwoPY2hlY2twb2ludF9qc29uGBMgASgLMhYuZ29vZ2xlLnByb3RvYnVmLlZhbHVlEh4KBXN0ZXBzGBQgAygLMg8ubXVzdGVyLnYxLlN0ZXASNAoRaGVhcnRiZWF0X3RpbWVvdXQYPCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SKAoHcGFyZW50cxhQIAMoCzIXLm11c3Rlci52MS5QYXJlbnRSZXN1bHQSDQoFYmF0Y2gYWiABKAkSJwoFZXZlbnQYWyABKAsyGC5tdXN0ZXIudjEuUmVjZWl2ZWRFdmVudBIPCgdzdXNwZWN0GFwgASgIEicKCWlzb2xhdGlvbhhdIAEoDjIULm11c3Rlci52MS5Jc29sYXRpb24SKAoIdGltZWxpbmUYlgEgAygLMhUubXVzdGVyLnYxLlN0ZXBSZWNvcmQaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIskBCglSZXBvcnRBY2sSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEisKBnJlc3VsdBgDIAEoDjIbLm11c3Rlci52MS5SZXBvcnRBY2suUmVzdWx0EiIKBXN0YXRlGAQgASgOMhMubXVzdGVyLnYxLkpvYlN0YXRlIkwKBlJlc3VsdBIWChJSRVNVTFRfVU5TUEVDSUZJRUQQABITCg9SRVNVTFRfQUNDRVBURUQQARIVChFSRVNVTFRfTEVBU0VfTE9TVBACIqcBCgtTdG9wQXR0ZW1wdBIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQSLQoGcmVhc29uGAMgASgOMh0ubXVzdGVyLnYxLlN0b3BBdHRlbXB0LlJlYXNvbiJKCgZSZWFzb24SFgoSUkVBU09OX1VOU1BFQ0lGSUVEEAASEQoNUkVBU09OX0NBTkNFTBABEhUKEVJFQVNPTl9MRUFTRV9MT1NUEAIivQIKEEZldGNoSm9ic1JlcXVlc3QSJAoFa2luZHMYASADKAsyFS5tdXN0ZXIudjEuV29ya2VyS2luZBIOCgZxdWV1ZXMYAiADKAkSNwoGbGFiZWxzGAMgAygLMicubXVzdGVyLnYxLkZldGNoSm9ic1JlcXVlc3QuTGFiZWxzRW50cnkSDQoFc2xvdHMYBCABKA0SJwoEd2FpdBgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIsCglsZWFzZV9mb3IYBiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDAoEbmFtZRgHIAEoCRIXCg9jb25maXJtc19zdGFydHMYCCABKAgaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASI3ChFGZXRjaEpvYnNSZXNwb25zZRIiCgRqb2JzGAEgAygLMhQubXVzdGVyLnYxLkxlYXNlZEpvYiJAChRSZXBvcnRBdHRlbXB0UmVxdWVzdBIoCgZyZXBvcnQYASABKAsyGC5tdXN0ZXIudjEuQXR0ZW1wdFJlcG9ydCI7ChVSZXBvcnRBdHRlbXB0UmVzcG9uc2USIgoFc3RhdGUYASABKA4yEy5tdXN0ZXIudjEuSm9iU3RhdGUicwoPS2VlcFN0ZXBSZXF1ZXN0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIdCgRzdGVwGAMgASgLMg8ubXVzdGVyLnYxLlN0ZXASIgoFZXJyb3IYBCABKAsyEy5tdXN0ZXIudjEuSm9iRXJyb3IiEgoQS2VlcFN0ZXBSZXNwb25zZSJsChBPcGVuU3RlcHNSZXF1ZXN0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIhCgVzdGVwcxgDIAMoCzISLm11c3Rlci52MS5OZXdTdGVwEhYKDmFmdGVyX3Bvc2l0aW9uGAQgASgNIr0BCgdOZXdTdGVwEgwKBG5hbWUYASABKAkSJQoFdGltZXIYAiABKAsyFC5tdXN0ZXIudjEuVGltZXJTdGVwSAASJQoFZXZlbnQYAyABKAsyFC5tdXN0ZXIudjEuRXZlbnRTdGVwSAASJQoFY2hpbGQYBCABKAsyFC5tdXN0ZXIudjEuQ2hpbGRTdGVwSAASJwoGc2lnbmFsGAUgASgLMhUubXVzdGVyLnYxLlNpZ25hbFN0ZXBIAEIGCgR3YWl0Il0KCVRpbWVyU3RlcBIoCgVkZWxheRgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhImCgJhdBgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAidwoJRXZlbnRTdGVwEgwKBG5hbWUYASABKAkSCwoDa2V5GAIgASgJEioKB3RpbWVvdXQYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEAoIb25seV9uZXcYBCABKAgSEQoJY29udGludWVzGAUgASgJIjwKCUNoaWxkU3RlcBIfCgNqb2IYASABKAsyEi5tdXN0ZXIudjEuSm9iU3BlYxIOCgZkZXRhY2gYAiABKAgiSAoKU2lnbmFsU3RlcBIOCgZudW1iZXIYASABKA0SKgoHdGltZW91dBgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiI5ChFPcGVuU3RlcHNSZXNwb25zZRIkCgVzdGVwcxgBIAMoCzIVLm11c3Rlci52MS5TdGVwUmVjb3JkIjQKE0NvbmZpcm1TdGFydFJlcXVlc3QSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEIkQKFENvbmZpcm1TdGFydFJlc3BvbnNlEiwKCXRpbWVfbGVmdBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJhChJTZXRMZWFzZUVuZFJlcXVlc3QSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEiwKCXRpbWVfbGVmdBgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJDChNTZXRMZWFzZUVuZFJlc3BvbnNlEiwKCXRpbWVfbGVmdBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJBChJMaXN0V29ya2Vyc1JlcXVlc3QSKwoLY29uc2lzdGVuY3kYASABKA4yFi5tdXN0ZXIudjEuQ29uc2lzdGVuY3kiZgoTTGlzdFdvcmtlcnNSZXNwb25zZRImCgd3b3JrZXJzGAEgAygLMhUubXVzdGVyLnYxLldvcmtlckluZm8SJwoJZnJlc2huZXNzGAIgASgLMhQubXVzdGVyLnYxLkZyZXNobmVzcyKpAwoKV29ya2VySW5mbxISCgpzZXNzaW9uX2lkGAEgASgJEgwKBG5hbWUYAiABKAkSDwoHbm9kZV9pZBgDIAEoBBIPCgd0ZW5hbnRzGAQgAygJEg4KBnF1ZXVlcxgFIAMoCRIkCgVraW5kcxgGIAMoCzIVLm11c3Rlci52MS5Xb3JrZXJLaW5kEjEKBmxhYmVscxgHIAMoCzIhLm11c3Rlci52MS5Xb3JrZXJJbmZvLkxhYmVsc0VudHJ5Ei0KCW9wZW5lZF9hdBgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDwoHcnVubmluZxgJIAEoDRIPCgdjcmVkaXRzGAogASgNEg0KBXF1aWV0GAsgASgIEg0KBXNsb3RzGAwgASgNEg8KB2dhdGhlcnMYDSABKA0SDwoHZHJhaW5lZBgOIAEoCBIuCglhYmFuZG9uZWQYDyADKAsyGy5tdXN0ZXIudjEuQWJhbmRvbmVkQXR0ZW1wdBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIlMKEEdldFdvcmtlclJlcXVlc3QSEgoKc2Vzc2lvbl9pZBgBIAEoCRIrCgtjb25zaXN0ZW5jeRgCIAEoDjIWLm11c3Rlci52MS5Db25zaXN0ZW5jeSLMAQoRR2V0V29ya2VyUmVzcG9uc2USJQoGd29ya2VyGAEgASgLMhUubXVzdGVyLnYxLldvcmtlckluZm8SKQoHcnVubmluZxgCIAMoCzIYLm11c3Rlci52MS5Xb3JrZXJBdHRlbXB0EigKBnJlY2VudBgDIAMoCzIYLm11c3Rlci52MS5Xb3JrZXJBdHRlbXB0EhIKCmluY29tcGxldGUYBCABKAgSJwoJZnJlc2huZXNzGAUgASgLMhQubXVzdGVyLnYxLkZyZXNobmVzcyJSCg1Xb3JrZXJBdHRlbXB0Eg4KBmpvYl9pZBgBIAEoCRIMCgRraW5kGAIgASgJEiMKB2F0dGVtcHQYAyABKAsyEi5tdXN0ZXIudjEuQXR0ZW1wdCIoChJEcmFpbldvcmtlclJlcXVlc3QSEgoKc2Vzc2lvbl9pZBgBIAEoCSImChNEcmFpbldvcmtlclJlc3BvbnNlEg8KB3J1bm5pbmcYASABKA0qUwoJSXNvbGF0aW9uEhkKFUlTT0xBVElPTl9VTlNQRUNJRklFRBAAEhUKEUlTT0xBVElPTl9QUk9DRVNTEAESFAoQSVNPTEFUSU9OX1dPUktFUhACMoIHCg1Xb3JrZXJTZXJ2aWNlEkEKBFdvcmsSFi5tdXN0ZXIudjEuV29ya1JlcXVlc3QaFy5tdXN0ZXIudjEuV29ya1Jlc3BvbnNlIgTogSYFKAEwARJMCglGZXRjaEpvYnMSGy5tdXN0ZXIudjEuRmV0Y2hKb2JzUmVxdWVzdBocLm11c3Rlci52MS5GZXRjaEpvYnNSZXNwb25zZSIE6IEmBRJYCg1SZXBvcnRBdHRlbXB0Eh8ubXVzdGVyLnYxLlJlcG9ydEF0dGVtcHRSZXF1ZXN0GiAubXVzdGVyLnYxLlJlcG9ydEF0dGVtcHRSZXNwb25zZSIE6IEmBRJMCglIZWFydGJlYXQSGy5tdXN0ZXIudjEuSGVhcnRiZWF0UmVxdWVzdBocLm11c3Rlci52MS5IZWFydGJlYXRSZXNwb25zZSIE6IEmBRJJCghLZWVwU3RlcBIaLm11c3Rlci52MS5LZWVwU3RlcFJlcXVlc3QaGy5tdXN0ZXIudjEuS2VlcFN0ZXBSZXNwb25zZSIE6IEmBRJMCglPcGVuU3RlcHMSGy5tdXN0ZXIudjEuT3BlblN0ZXBzUmVxdWVzdBocLm11c3Rlci52MS5PcGVuU3RlcHNSZXNwb25zZSIE6IEmBRJVCgxDb25maXJtU3RhcnQSHi5tdXN0ZXIudjEuQ29uZmlybVN0YXJ0UmVxdWVzdBofLm11c3Rlci52MS5Db25maXJtU3RhcnRSZXNwb25zZSIE6IEmBRJSCgtTZXRMZWFzZUVuZBIdLm11c3Rlci52MS5TZXRMZWFzZUVuZFJlcXVlc3QaHi5tdXN0ZXIudjEuU2V0TGVhc2VFbmRSZXNwb25zZSIE6IEmBRJSCgtMaXN0V29ya2VycxIdLm11c3Rlci52MS5MaXN0V29ya2Vyc1JlcXVlc3QaHi5tdXN0ZXIudjEuTGlzdFdvcmtlcnNSZXNwb25zZSIE6IEmAhJMCglHZXRXb3JrZXISGy5tdXN0ZXIudjEuR2V0V29ya2VyUmVxdWVzdBocLm11c3Rlci52MS5HZXRXb3JrZXJSZXNwb25zZSIE6IEmAhJSCgtEcmFpbldvcmtlchIdLm11c3Rlci52MS5EcmFpbldvcmtlclJlcXVlc3QaHi5tdXN0ZXIudjEuRHJhaW5Xb3JrZXJSZXNwb25zZSIE6IEmBmIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_struct, file_google_protobuf_timestamp, file_muster_v1_jobs, file_muster_v1_rights, file_muster_v1_workflows]);
 
 /**
  * @generated from message muster.v1.WorkRequest
@@ -111,6 +111,16 @@ export type WorkerHello = Message<"muster.v1.WorkerHello"> & {
    * @generated from field: bool confirms_starts = 9;
    */
   confirmsStarts: boolean;
+
+  /**
+   * @generated from field: google.protobuf.Duration reconnect_grace = 10;
+   */
+  reconnectGrace?: Duration | undefined;
+
+  /**
+   * @generated from field: muster.v1.WorkerResume resume = 11;
+   */
+  resume?: WorkerResume | undefined;
 };
 
 /**
@@ -161,6 +171,16 @@ export type WorkerHelloJson = {
    * @generated from field: bool confirms_starts = 9;
    */
   confirmsStarts?: boolean;
+
+  /**
+   * @generated from field: google.protobuf.Duration reconnect_grace = 10;
+   */
+  reconnectGrace?: DurationJson;
+
+  /**
+   * @generated from field: muster.v1.WorkerResume resume = 11;
+   */
+  resume?: WorkerResumeJson;
 };
 
 /**
@@ -169,6 +189,90 @@ export type WorkerHelloJson = {
  */
 export const WorkerHelloSchema: GenMessage<WorkerHello, {jsonType: WorkerHelloJson}> = /*@__PURE__*/
   messageDesc(file_muster_v1_workers, 1);
+
+/**
+ * @generated from message muster.v1.WorkerResume
+ */
+export type WorkerResume = Message<"muster.v1.WorkerResume"> & {
+  /**
+   * @generated from field: bytes token = 1;
+   */
+  token: Uint8Array;
+
+  /**
+   * @generated from field: uint32 sequence = 2;
+   */
+  sequence: number;
+
+  /**
+   * @generated from field: repeated muster.v1.HeldLease leases = 3;
+   */
+  leases: HeldLease[];
+};
+
+/**
+ * @generated from message muster.v1.WorkerResume
+ */
+export type WorkerResumeJson = {
+  /**
+   * @generated from field: bytes token = 1;
+   */
+  token?: string;
+
+  /**
+   * @generated from field: uint32 sequence = 2;
+   */
+  sequence?: number;
+
+  /**
+   * @generated from field: repeated muster.v1.HeldLease leases = 3;
+   */
+  leases?: HeldLeaseJson[];
+};
+
+/**
+ * Describes the message muster.v1.WorkerResume.
+ * Use `create(WorkerResumeSchema)` to create a new message.
+ */
+export const WorkerResumeSchema: GenMessage<WorkerResume, {jsonType: WorkerResumeJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 2);
+
+/**
+ * @generated from message muster.v1.HeldLease
+ */
+export type HeldLease = Message<"muster.v1.HeldLease"> & {
+  /**
+   * @generated from field: string job_id = 1;
+   */
+  jobId: string;
+
+  /**
+   * @generated from field: uint64 fence = 2;
+   */
+  fence: bigint;
+};
+
+/**
+ * @generated from message muster.v1.HeldLease
+ */
+export type HeldLeaseJson = {
+  /**
+   * @generated from field: string job_id = 1;
+   */
+  jobId?: string;
+
+  /**
+   * @generated from field: uint64 fence = 2;
+   */
+  fence?: string;
+};
+
+/**
+ * Describes the message muster.v1.HeldLease.
+ * Use `create(HeldLeaseSchema)` to create a new message.
+ */
+export const HeldLeaseSchema: GenMessage<HeldLease, {jsonType: HeldLeaseJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 3);
 
 /**
  * @generated from message muster.v1.WorkerKind
@@ -215,7 +319,7 @@ export type WorkerKindJson = {
  * Use `create(WorkerKindSchema)` to create a new message.
  */
 export const WorkerKindSchema: GenMessage<WorkerKind, {jsonType: WorkerKindJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 2);
+  messageDesc(file_muster_v1_workers, 4);
 
 /**
  * @generated from message muster.v1.WorkerFrame
@@ -292,7 +396,7 @@ export type WorkerFrameJson = {
  * Use `create(WorkerFrameSchema)` to create a new message.
  */
 export const WorkerFrameSchema: GenMessage<WorkerFrame, {jsonType: WorkerFrameJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 3);
+  messageDesc(file_muster_v1_workers, 5);
 
 /**
  * @generated from message muster.v1.AbandonedAttempts
@@ -319,7 +423,7 @@ export type AbandonedAttemptsJson = {
  * Use `create(AbandonedAttemptsSchema)` to create a new message.
  */
 export const AbandonedAttemptsSchema: GenMessage<AbandonedAttempts, {jsonType: AbandonedAttemptsJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 4);
+  messageDesc(file_muster_v1_workers, 6);
 
 /**
  * @generated from message muster.v1.JobNote
@@ -396,7 +500,7 @@ export type JobNoteJson = {
  * Use `create(JobNoteSchema)` to create a new message.
  */
 export const JobNoteSchema: GenMessage<JobNote, {jsonType: JobNoteJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 5);
+  messageDesc(file_muster_v1_workers, 7);
 
 /**
  * @generated from message muster.v1.HeartbeatRequest
@@ -423,7 +527,7 @@ export type HeartbeatRequestJson = {
  * Use `create(HeartbeatRequestSchema)` to create a new message.
  */
 export const HeartbeatRequestSchema: GenMessage<HeartbeatRequest, {jsonType: HeartbeatRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 6);
+  messageDesc(file_muster_v1_workers, 8);
 
 /**
  * @generated from message muster.v1.HeartbeatResponse
@@ -460,7 +564,7 @@ export type HeartbeatResponseJson = {
  * Use `create(HeartbeatResponseSchema)` to create a new message.
  */
 export const HeartbeatResponseSchema: GenMessage<HeartbeatResponse, {jsonType: HeartbeatResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 7);
+  messageDesc(file_muster_v1_workers, 9);
 
 /**
  * @generated from message muster.v1.AttemptReport
@@ -579,7 +683,7 @@ export type AttemptReportJson = {
  * Use `create(AttemptReportSchema)` to create a new message.
  */
 export const AttemptReportSchema: GenMessage<AttemptReport, {jsonType: AttemptReportJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 8);
+  messageDesc(file_muster_v1_workers, 10);
 
 /**
  * @generated from message muster.v1.Succeeded
@@ -626,7 +730,7 @@ export type SucceededJson = {
  * Use `create(SucceededSchema)` to create a new message.
  */
 export const SucceededSchema: GenMessage<Succeeded, {jsonType: SucceededJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 9);
+  messageDesc(file_muster_v1_workers, 11);
 
 /**
  * @generated from message muster.v1.Failed
@@ -693,7 +797,7 @@ export type FailedJson = {
  * Use `create(FailedSchema)` to create a new message.
  */
 export const FailedSchema: GenMessage<Failed, {jsonType: FailedJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 10);
+  messageDesc(file_muster_v1_workers, 12);
 
 /**
  * @generated from message muster.v1.Suspended
@@ -730,7 +834,7 @@ export type SuspendedJson = {
  * Use `create(SuspendedSchema)` to create a new message.
  */
 export const SuspendedSchema: GenMessage<Suspended, {jsonType: SuspendedJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 11);
+  messageDesc(file_muster_v1_workers, 13);
 
 /**
  * @generated from message muster.v1.Preempted
@@ -749,7 +853,7 @@ export type PreemptedJson = {
  * Use `create(PreemptedSchema)` to create a new message.
  */
 export const PreemptedSchema: GenMessage<Preempted, {jsonType: PreemptedJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 12);
+  messageDesc(file_muster_v1_workers, 14);
 
 /**
  * @generated from message muster.v1.Snoozed
@@ -786,7 +890,7 @@ export type SnoozedJson = {
  * Use `create(SnoozedSchema)` to create a new message.
  */
 export const SnoozedSchema: GenMessage<Snoozed, {jsonType: SnoozedJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 13);
+  messageDesc(file_muster_v1_workers, 15);
 
 /**
  * @generated from message muster.v1.AttemptCancelled
@@ -805,7 +909,7 @@ export type AttemptCancelledJson = {
  * Use `create(AttemptCancelledSchema)` to create a new message.
  */
 export const AttemptCancelledSchema: GenMessage<AttemptCancelled, {jsonType: AttemptCancelledJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 14);
+  messageDesc(file_muster_v1_workers, 16);
 
 /**
  * @generated from message muster.v1.Throttled
@@ -852,7 +956,7 @@ export type ThrottledJson = {
  * Use `create(ThrottledSchema)` to create a new message.
  */
 export const ThrottledSchema: GenMessage<Throttled, {jsonType: ThrottledJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 15);
+  messageDesc(file_muster_v1_workers, 17);
 
 /**
  * @generated from message muster.v1.WorkResponse
@@ -896,7 +1000,7 @@ export type WorkResponseJson = {
  * Use `create(WorkResponseSchema)` to create a new message.
  */
 export const WorkResponseSchema: GenMessage<WorkResponse, {jsonType: WorkResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 16);
+  messageDesc(file_muster_v1_workers, 18);
 
 /**
  * @generated from message muster.v1.WorkerWelcome
@@ -916,6 +1020,16 @@ export type WorkerWelcome = Message<"muster.v1.WorkerWelcome"> & {
    * @generated from field: google.protobuf.Duration session_ttl = 3;
    */
   sessionTtl?: Duration | undefined;
+
+  /**
+   * @generated from field: bytes resume_token = 4;
+   */
+  resumeToken: Uint8Array;
+
+  /**
+   * @generated from field: bool resumed = 5;
+   */
+  resumed: boolean;
 };
 
 /**
@@ -936,6 +1050,16 @@ export type WorkerWelcomeJson = {
    * @generated from field: google.protobuf.Duration session_ttl = 3;
    */
   sessionTtl?: DurationJson;
+
+  /**
+   * @generated from field: bytes resume_token = 4;
+   */
+  resumeToken?: string;
+
+  /**
+   * @generated from field: bool resumed = 5;
+   */
+  resumed?: boolean;
 };
 
 /**
@@ -943,7 +1067,7 @@ export type WorkerWelcomeJson = {
  * Use `create(WorkerWelcomeSchema)` to create a new message.
  */
 export const WorkerWelcomeSchema: GenMessage<WorkerWelcome, {jsonType: WorkerWelcomeJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 17);
+  messageDesc(file_muster_v1_workers, 19);
 
 /**
  * @generated from message muster.v1.NodeFrame
@@ -1010,7 +1134,7 @@ export type NodeFrameJson = {
  * Use `create(NodeFrameSchema)` to create a new message.
  */
 export const NodeFrameSchema: GenMessage<NodeFrame, {jsonType: NodeFrameJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 18);
+  messageDesc(file_muster_v1_workers, 20);
 
 /**
  * @generated from message muster.v1.LeasedJob
@@ -1297,7 +1421,7 @@ export type LeasedJobJson = {
  * Use `create(LeasedJobSchema)` to create a new message.
  */
 export const LeasedJobSchema: GenMessage<LeasedJob, {jsonType: LeasedJobJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 19);
+  messageDesc(file_muster_v1_workers, 21);
 
 /**
  * @generated from message muster.v1.ReportAck
@@ -1354,7 +1478,7 @@ export type ReportAckJson = {
  * Use `create(ReportAckSchema)` to create a new message.
  */
 export const ReportAckSchema: GenMessage<ReportAck, {jsonType: ReportAckJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 20);
+  messageDesc(file_muster_v1_workers, 22);
 
 /**
  * @generated from enum muster.v1.ReportAck.Result
@@ -1385,7 +1509,7 @@ export type ReportAck_ResultJson = "RESULT_UNSPECIFIED" | "RESULT_ACCEPTED" | "R
  * Describes the enum muster.v1.ReportAck.Result.
  */
 export const ReportAck_ResultSchema: GenEnum<ReportAck_Result, ReportAck_ResultJson> = /*@__PURE__*/
-  enumDesc(file_muster_v1_workers, 20, 0);
+  enumDesc(file_muster_v1_workers, 22, 0);
 
 /**
  * @generated from message muster.v1.StopAttempt
@@ -1432,7 +1556,7 @@ export type StopAttemptJson = {
  * Use `create(StopAttemptSchema)` to create a new message.
  */
 export const StopAttemptSchema: GenMessage<StopAttempt, {jsonType: StopAttemptJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 21);
+  messageDesc(file_muster_v1_workers, 23);
 
 /**
  * @generated from enum muster.v1.StopAttempt.Reason
@@ -1463,7 +1587,7 @@ export type StopAttempt_ReasonJson = "REASON_UNSPECIFIED" | "REASON_CANCEL" | "R
  * Describes the enum muster.v1.StopAttempt.Reason.
  */
 export const StopAttempt_ReasonSchema: GenEnum<StopAttempt_Reason, StopAttempt_ReasonJson> = /*@__PURE__*/
-  enumDesc(file_muster_v1_workers, 21, 0);
+  enumDesc(file_muster_v1_workers, 23, 0);
 
 /**
  * @generated from message muster.v1.FetchJobsRequest
@@ -1560,7 +1684,7 @@ export type FetchJobsRequestJson = {
  * Use `create(FetchJobsRequestSchema)` to create a new message.
  */
 export const FetchJobsRequestSchema: GenMessage<FetchJobsRequest, {jsonType: FetchJobsRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 22);
+  messageDesc(file_muster_v1_workers, 24);
 
 /**
  * @generated from message muster.v1.FetchJobsResponse
@@ -1587,7 +1711,7 @@ export type FetchJobsResponseJson = {
  * Use `create(FetchJobsResponseSchema)` to create a new message.
  */
 export const FetchJobsResponseSchema: GenMessage<FetchJobsResponse, {jsonType: FetchJobsResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 23);
+  messageDesc(file_muster_v1_workers, 25);
 
 /**
  * @generated from message muster.v1.ReportAttemptRequest
@@ -1614,7 +1738,7 @@ export type ReportAttemptRequestJson = {
  * Use `create(ReportAttemptRequestSchema)` to create a new message.
  */
 export const ReportAttemptRequestSchema: GenMessage<ReportAttemptRequest, {jsonType: ReportAttemptRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 24);
+  messageDesc(file_muster_v1_workers, 26);
 
 /**
  * @generated from message muster.v1.ReportAttemptResponse
@@ -1641,7 +1765,7 @@ export type ReportAttemptResponseJson = {
  * Use `create(ReportAttemptResponseSchema)` to create a new message.
  */
 export const ReportAttemptResponseSchema: GenMessage<ReportAttemptResponse, {jsonType: ReportAttemptResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 25);
+  messageDesc(file_muster_v1_workers, 27);
 
 /**
  * @generated from message muster.v1.KeepStepRequest
@@ -1698,7 +1822,7 @@ export type KeepStepRequestJson = {
  * Use `create(KeepStepRequestSchema)` to create a new message.
  */
 export const KeepStepRequestSchema: GenMessage<KeepStepRequest, {jsonType: KeepStepRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 26);
+  messageDesc(file_muster_v1_workers, 28);
 
 /**
  * @generated from message muster.v1.KeepStepResponse
@@ -1717,7 +1841,7 @@ export type KeepStepResponseJson = {
  * Use `create(KeepStepResponseSchema)` to create a new message.
  */
 export const KeepStepResponseSchema: GenMessage<KeepStepResponse, {jsonType: KeepStepResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 27);
+  messageDesc(file_muster_v1_workers, 29);
 
 /**
  * @generated from message muster.v1.OpenStepsRequest
@@ -1774,7 +1898,7 @@ export type OpenStepsRequestJson = {
  * Use `create(OpenStepsRequestSchema)` to create a new message.
  */
 export const OpenStepsRequestSchema: GenMessage<OpenStepsRequest, {jsonType: OpenStepsRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 28);
+  messageDesc(file_muster_v1_workers, 30);
 
 /**
  * @generated from message muster.v1.NewStep
@@ -1850,7 +1974,7 @@ export type NewStepJson = {
  * Use `create(NewStepSchema)` to create a new message.
  */
 export const NewStepSchema: GenMessage<NewStep, {jsonType: NewStepJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 29);
+  messageDesc(file_muster_v1_workers, 31);
 
 /**
  * @generated from message muster.v1.TimerStep
@@ -1887,7 +2011,7 @@ export type TimerStepJson = {
  * Use `create(TimerStepSchema)` to create a new message.
  */
 export const TimerStepSchema: GenMessage<TimerStep, {jsonType: TimerStepJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 30);
+  messageDesc(file_muster_v1_workers, 32);
 
 /**
  * @generated from message muster.v1.EventStep
@@ -1954,7 +2078,7 @@ export type EventStepJson = {
  * Use `create(EventStepSchema)` to create a new message.
  */
 export const EventStepSchema: GenMessage<EventStep, {jsonType: EventStepJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 31);
+  messageDesc(file_muster_v1_workers, 33);
 
 /**
  * @generated from message muster.v1.ChildStep
@@ -1991,7 +2115,7 @@ export type ChildStepJson = {
  * Use `create(ChildStepSchema)` to create a new message.
  */
 export const ChildStepSchema: GenMessage<ChildStep, {jsonType: ChildStepJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 32);
+  messageDesc(file_muster_v1_workers, 34);
 
 /**
  * @generated from message muster.v1.SignalStep
@@ -2028,7 +2152,7 @@ export type SignalStepJson = {
  * Use `create(SignalStepSchema)` to create a new message.
  */
 export const SignalStepSchema: GenMessage<SignalStep, {jsonType: SignalStepJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 33);
+  messageDesc(file_muster_v1_workers, 35);
 
 /**
  * @generated from message muster.v1.OpenStepsResponse
@@ -2055,7 +2179,7 @@ export type OpenStepsResponseJson = {
  * Use `create(OpenStepsResponseSchema)` to create a new message.
  */
 export const OpenStepsResponseSchema: GenMessage<OpenStepsResponse, {jsonType: OpenStepsResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 34);
+  messageDesc(file_muster_v1_workers, 36);
 
 /**
  * @generated from message muster.v1.ConfirmStartRequest
@@ -2092,7 +2216,7 @@ export type ConfirmStartRequestJson = {
  * Use `create(ConfirmStartRequestSchema)` to create a new message.
  */
 export const ConfirmStartRequestSchema: GenMessage<ConfirmStartRequest, {jsonType: ConfirmStartRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 35);
+  messageDesc(file_muster_v1_workers, 37);
 
 /**
  * @generated from message muster.v1.ConfirmStartResponse
@@ -2119,7 +2243,7 @@ export type ConfirmStartResponseJson = {
  * Use `create(ConfirmStartResponseSchema)` to create a new message.
  */
 export const ConfirmStartResponseSchema: GenMessage<ConfirmStartResponse, {jsonType: ConfirmStartResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 36);
+  messageDesc(file_muster_v1_workers, 38);
 
 /**
  * @generated from message muster.v1.SetLeaseEndRequest
@@ -2166,7 +2290,7 @@ export type SetLeaseEndRequestJson = {
  * Use `create(SetLeaseEndRequestSchema)` to create a new message.
  */
 export const SetLeaseEndRequestSchema: GenMessage<SetLeaseEndRequest, {jsonType: SetLeaseEndRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 37);
+  messageDesc(file_muster_v1_workers, 39);
 
 /**
  * @generated from message muster.v1.SetLeaseEndResponse
@@ -2193,7 +2317,7 @@ export type SetLeaseEndResponseJson = {
  * Use `create(SetLeaseEndResponseSchema)` to create a new message.
  */
 export const SetLeaseEndResponseSchema: GenMessage<SetLeaseEndResponse, {jsonType: SetLeaseEndResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 38);
+  messageDesc(file_muster_v1_workers, 40);
 
 /**
  * @generated from message muster.v1.ListWorkersRequest
@@ -2220,7 +2344,7 @@ export type ListWorkersRequestJson = {
  * Use `create(ListWorkersRequestSchema)` to create a new message.
  */
 export const ListWorkersRequestSchema: GenMessage<ListWorkersRequest, {jsonType: ListWorkersRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 39);
+  messageDesc(file_muster_v1_workers, 41);
 
 /**
  * @generated from message muster.v1.ListWorkersResponse
@@ -2257,7 +2381,7 @@ export type ListWorkersResponseJson = {
  * Use `create(ListWorkersResponseSchema)` to create a new message.
  */
 export const ListWorkersResponseSchema: GenMessage<ListWorkersResponse, {jsonType: ListWorkersResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 40);
+  messageDesc(file_muster_v1_workers, 42);
 
 /**
  * @generated from message muster.v1.WorkerInfo
@@ -2424,7 +2548,7 @@ export type WorkerInfoJson = {
  * Use `create(WorkerInfoSchema)` to create a new message.
  */
 export const WorkerInfoSchema: GenMessage<WorkerInfo, {jsonType: WorkerInfoJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 41);
+  messageDesc(file_muster_v1_workers, 43);
 
 /**
  * @generated from message muster.v1.GetWorkerRequest
@@ -2461,7 +2585,7 @@ export type GetWorkerRequestJson = {
  * Use `create(GetWorkerRequestSchema)` to create a new message.
  */
 export const GetWorkerRequestSchema: GenMessage<GetWorkerRequest, {jsonType: GetWorkerRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 42);
+  messageDesc(file_muster_v1_workers, 44);
 
 /**
  * @generated from message muster.v1.GetWorkerResponse
@@ -2528,7 +2652,7 @@ export type GetWorkerResponseJson = {
  * Use `create(GetWorkerResponseSchema)` to create a new message.
  */
 export const GetWorkerResponseSchema: GenMessage<GetWorkerResponse, {jsonType: GetWorkerResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 43);
+  messageDesc(file_muster_v1_workers, 45);
 
 /**
  * @generated from message muster.v1.WorkerAttempt
@@ -2575,7 +2699,7 @@ export type WorkerAttemptJson = {
  * Use `create(WorkerAttemptSchema)` to create a new message.
  */
 export const WorkerAttemptSchema: GenMessage<WorkerAttempt, {jsonType: WorkerAttemptJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 44);
+  messageDesc(file_muster_v1_workers, 46);
 
 /**
  * @generated from message muster.v1.DrainWorkerRequest
@@ -2602,7 +2726,7 @@ export type DrainWorkerRequestJson = {
  * Use `create(DrainWorkerRequestSchema)` to create a new message.
  */
 export const DrainWorkerRequestSchema: GenMessage<DrainWorkerRequest, {jsonType: DrainWorkerRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 45);
+  messageDesc(file_muster_v1_workers, 47);
 
 /**
  * @generated from message muster.v1.DrainWorkerResponse
@@ -2629,7 +2753,7 @@ export type DrainWorkerResponseJson = {
  * Use `create(DrainWorkerResponseSchema)` to create a new message.
  */
 export const DrainWorkerResponseSchema: GenMessage<DrainWorkerResponse, {jsonType: DrainWorkerResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 46);
+  messageDesc(file_muster_v1_workers, 48);
 
 /**
  * @generated from enum muster.v1.Isolation
