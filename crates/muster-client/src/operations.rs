@@ -120,6 +120,8 @@ pub struct JobKeys {
 pub struct ReplayPlan {
     /// Number of matching jobs.
     pub jobs: u64,
+    /// Set this to replay the older jobs of each unique key too. Defaults to `false`, which replays only the newest.
+    pub include_older: bool,
     selection: v1::EndedJobs,
 }
 
@@ -151,7 +153,7 @@ impl Client {
             as_of,
             ..search.ended()?
         };
-        Ok(ReplayPlan { jobs, selection })
+        Ok(ReplayPlan { jobs, include_older: false, selection })
     }
 
     /// Starts running the finished jobs in `plan` again as new jobs, and returns an ID for [`Client::redrives`] and
@@ -162,6 +164,7 @@ impl Client {
             jobs: Some(plan.selection.clone()),
             rate: rate.map(RateLimit::to_proto).transpose()?,
             limit,
+include_older: plan.include_older,
         };
         Ok(self.change(rpc!(ReplayServiceClient::start_replay), request).await?.id)
     }

@@ -473,6 +473,8 @@ impl WorkerBuilder {
             slots: self.concurrency,
             message_bytes_max: MESSAGE_MAX as u32,
             confirms_starts: true,
+            reconnect_grace: None,
+            resume: None,
         };
         Ok(Worker {
             client: self.client,

@@ -3,8 +3,8 @@
 use std::future::Future;
 use std::io::Write;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
+use muster_proto::v1;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -12,24 +12,20 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::builder::Worker;
-use super::closing::{ClosingEvent, ClosingSession};
 use super::health::{self, Health};
 use super::pool::Pool;
-use super::session::{self, Session, SessionEvent, work};
-use super::stats::{WorkerStats, add};
+use super::sessions::{BYE_TIMEOUT, Sessions};
+use super::stats::WorkerStats;
+use super::stream::{StreamEvent, work};
+use super::transitions::session::{Event, State};
 use super::watchdog::Watchdog;
 use super::{signal, thread};
 use crate::duration::after;
-use crate::error::{Attempt, Result, final_error, local};
+use crate::error::{Result, final_error, local};
 
 /// The exit status of a worker that exits because its handlers do not stop: `EX_SOFTWARE` in `sysexits.h`.
 const EXIT_STUCK: i32 = 70;
 const NO_SESSION: &str = "the worker has no session with the cluster";
-/// How long a worker that is shutting down waits for its final reports to be acknowledged, and for its `bye` message to
-/// reach the node.
-const BYE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long to avoid a node after it has asked the worker to move to another node.
-const AVOID_DRAINED_NODE_FOR: Duration = Duration::from_secs(5);
 
 /// The phase of the worker's shutdown.
 enum Phase {
@@ -52,16 +48,6 @@ impl Phase {
             Self::Draining(until) | Self::Stopping(until) | Self::Leaving(until) => Some(*until),
         }
     }
-}
-
-enum SessionEnd {
-    /// The stream broke, or the node closed or lost the session. Its leases remain valid until `leases_until` at the
-    /// latest.
-    Over { leases_until: Instant },
-    /// The node is being drained. The session stays open for its running jobs while a new session takes new jobs.
-    Leaving(Box<Session>),
-    /// The worker has finished shutting down.
-    Done,
 }
 
 impl Worker {
@@ -111,11 +97,8 @@ impl Worker {
     /// Runs the worker's main loop, and exits the process if its handlers are stuck. Returns the worker, so that the
     /// handlers' state is dropped on the handlers' runtime.
     async fn supervise(self, handlers: Handle, stop: CancellationToken) -> (Self, Result<()>) {
-        let (closing_tx, closing_events) = mpsc::unbounded_channel();
         let mut main_loop = MainLoop {
-            closing_sessions: Vec::new(),
-            closing_tx,
-            closing_rx: closing_events,
+            sessions: Sessions::new(&self),
             pool: Pool::new(&self, handlers.clone()),
             phase: Phase::Working,
             stop,
@@ -125,7 +108,6 @@ impl Worker {
                 not_live: None,
                 not_ready: Some(NO_SESSION),
             }),
-            has_session: false,
             stuck: None,
             worker: self,
         };
@@ -146,19 +128,22 @@ impl Worker {
 struct MainLoop {
     worker: Worker,
     pool: Pool,
-    /// The worker's earlier sessions on nodes that are being drained, which stay open until their running jobs have
-    /// finished.
-    closing_sessions: Vec<ClosingSession>,
-    closing_tx: mpsc::UnboundedSender<ClosingEvent>,
-    closing_rx: mpsc::UnboundedReceiver<ClosingEvent>,
+    sessions: Sessions,
     phase: Phase,
     stop: CancellationToken,
     repeat_signals: watch::Receiver<()>,
     watchdog: Watchdog,
     health: watch::Sender<Health>,
-    has_session: bool,
     /// If handlers are stuck, a description of them. The worker then exits the process once it has shut down.
     stuck: Option<String>,
+}
+
+/// Waits until the stream has capacity for a frame, or forever without a stream. Returns `None` if the stream has ended.
+async fn reserve(outgoing: Option<mpsc::Sender<v1::WorkRequest>>) -> Option<mpsc::OwnedPermit<v1::WorkRequest>> {
+    match outgoing {
+        Some(outgoing) => outgoing.reserve_owned().await.ok(),
+        None => std::future::pending().await,
+    }
 }
 
 impl MainLoop {
@@ -167,195 +152,108 @@ impl MainLoop {
         if let Some(address) = &self.worker.health_address {
             endpoint.spawn(health::serve(health::bind(address).await?, self.health.subscribe()));
         }
-        let mut first = true;
-        loop {
-            let Some(session) = self.connect(first).await? else {
-                return Ok(());
-            };
-            if !first {
-                add(&self.worker.counters.reconnects);
-            }
-            first = false;
-            tracing::info!(address = session.address, "worker session opened");
-            let address = session.address.clone();
-            self.has_session = true;
-            let end = self.serve(session).await;
-            self.has_session = false;
-            match end {
-                SessionEnd::Done => return Ok(()),
-                SessionEnd::Leaving(session) => {
-                    let running = self.pool.running();
-                    tracing::info!(address, running, "the node is being drained; moving to another node");
-                    self.worker.client.members().avoid(&address, AVOID_DRAINED_NODE_FOR);
-                    let closing = ClosingSession::begin(self.pool.session(), *session, self.closing_tx.clone());
-                    self.closing_sessions.push(closing);
-                }
-                SessionEnd::Over { leases_until } => {
-                    let running = self.pool.running();
-                    let leases_for = leases_until.saturating_duration_since(Instant::now());
-                    tracing::warn!(address, running, ?leases_for, "worker session closed; reconnecting");
-                    self.worker.client.members().disconnect(&address);
-                    self.pool.session_closed(self.pool.session(), leases_until);
-                }
-            }
-        }
-    }
-
-    /// Opens a worker session, trying nodes in turn. Returns `None` if the worker finishes shutting down first.
-    async fn connect(&mut self, first: bool) -> Result<Option<Session>> {
-        loop {
-            let open = session::open(self.worker.client.clone(), self.worker.hello.clone());
-            tokio::pin!(open);
-            let opened = loop {
-                let has_left = matches!(self.phase, Phase::Leaving(_)) && self.pool.is_settled();
-                if self.advance(Instant::now()) || has_left {
-                    return Ok(None);
-                }
-                let wake = self.wakes_at();
-                tokio::select! {
-                    biased;
-                    opened = &mut open => break opened,
-                    () = self.pool.wait_for_finished() => self.pool.take_finished(),
-                    Some(closing_events) = self.closing_rx.recv() => self.on_closing_event(closing_events),
-                    () = self.stop.cancelled(), if matches!(self.phase, Phase::Working) => self.begin_drain(),
-                    () = signal::wait_for_repeat(&mut self.repeat_signals), if self.may_hurry() => self.hand_back(),
-                    () = tokio::time::sleep_until(wake) => {}
-                }
-            };
-            let failure = match opened {
-                Ok(session) => return Ok(Some(session)),
-                Err(failure) => failure,
-            };
-            let members = self.worker.client.members();
-            match failure.attempt {
-                Attempt::Rejected(reason) => return Err(final_error(reason, false)),
-                Attempt::Retry(reason) | Attempt::Unanswered(reason) | Attempt::Foreign(reason) => {
-                    members.failed(&failure.address, true, Duration::ZERO, &reason);
-                    if first && members.are_all_foreign() {
-                        return Err(final_error(reason, false));
-                    }
-                }
-            }
-        }
-    }
-
-    /// Handles an event from an earlier session that is only finishing its running jobs. Reports for those jobs are
-    /// sent through the current session.
-    fn on_closing_event(&mut self, closing_events: ClosingEvent) {
-        match closing_events {
-            ClosingEvent::Frame(frame) => {
-                self.pool.on_frame(frame);
-                if matches!(self.phase, Phase::Leaving(_)) {
-                    self.pool.preempt_all();
-                }
-            }
-            ClosingEvent::Over { session, until } => {
-                self.closing_sessions.retain(|closing| closing.session != session);
-                if self.pool.has_leases_up_to(session) {
-                    self.pool.session_closed(session, until);
-                }
-            }
-        }
-    }
-
-    /// Closes each earlier session on a drained node once it has no outstanding jobs or reports.
-    fn close_idle_sessions(&mut self) {
-        for closing in &mut self.closing_sessions {
-            if !self.pool.has_leases_up_to(closing.session) {
-                closing.say_bye();
-            }
-        }
-    }
-
-    async fn serve(&mut self, mut session: Session) -> SessionEnd {
-        self.pool.session_opened();
-        let outgoing = session.outgoing();
         let notes = self.pool.notes();
-        let heartbeat = session.ttl / 3;
-        let mut sent_at = Instant::now();
-        let mut quiet_sent = false;
-        let beat = tokio::time::sleep_until(sent_at + heartbeat);
-        tokio::pin!(beat);
-        let mut beat_due = false;
-        let mut said_bye = false;
         loop {
-            let quiet_due = !quiet_sent && self.is_quiet();
-            let bye_due = matches!(self.phase, Phase::Leaving(_)) && self.pool.is_settled();
-            let send_due = quiet_due || bye_due || beat_due || self.pool.has_data_to_send();
-            let wake = self.wakes_at();
+            let now = Instant::now();
+            self.sessions.maintain(now, &mut self.pool);
+            if (self.is_bye_due() && self.sessions.active().is_none()) || self.advance(now) {
+                return Ok(());
+            }
+            let (outgoing, wake) = (self.outgoing_if_due(now), self.wakes_at(now));
             tokio::select! {
                 biased;
-                event = session.next(self.pool.has_leases()) => match event {
-                    SessionEvent::Frame(frame) => {
-                        let elsewhere = frame.go_elsewhere;
-                        if frame.drained && !self.worker.drained.is_cancelled() {
-                            tracing::info!(running = self.pool.running(), "an operator is draining this worker; it will receive no more jobs");
-                            self.worker.drained.cancel();
-                        }
-                        self.pool.on_frame(frame);
-                        // A worker that is already shutting down does not need to move to another node.
-                        if elsewhere && matches!(self.phase, Phase::Working) {
-                            return SessionEnd::Leaving(Box::new(session));
-                        }
-                        // Hand back any job that arrives while the worker is closing the session, because it will not
-                        // be run.
-                        if matches!(self.phase, Phase::Leaving(_)) {
-                            self.pool.preempt_all();
-                        }
-                    }
-                    SessionEvent::Over { leases_until } => return SessionEnd::Over { leases_until },
-                },
+                (session, event) = self.sessions.next(self.pool.has_leases()) => self.on_event(session, event)?,
                 () = self.pool.wait_for_finished() => self.pool.take_finished(),
-                Some(closing_events) = self.closing_rx.recv() => self.on_closing_event(closing_events),
                 () = notes.wait_for_note() => {}
-                permit = outgoing.reserve(), if send_due => {
-                    let Ok(permit) = permit else {
-                        return SessionEnd::Over { leases_until: session.leases_until() };
-                    };
-                    let mut frame = self.pool.take_frame();
-                    frame.quiet = self.is_quiet();
-                    if self.worker.drained.is_cancelled() {
-                        // Withhold credits, or a new session could be assigned jobs before it is marked as quiet.
-                        frame.credits = 0;
+                permit = reserve(outgoing) => {
+                    if self.send_frame(permit) {
+                        break;
                     }
-                    frame.bye = bye_due;
-                    quiet_sent = frame.quiet;
-                    permit.send(work(frame));
-                    sent_at = Instant::now();
-                    beat_due = false;
-                    said_bye = bye_due;
                 }
                 () = self.stop.cancelled(), if matches!(self.phase, Phase::Working) => self.begin_drain(),
                 () = signal::wait_for_repeat(&mut self.repeat_signals), if self.may_hurry() => self.hand_back(),
-                () = &mut beat => {
-                    beat_due = sent_at + heartbeat <= Instant::now();
-                    beat.as_mut().reset(if beat_due { Instant::now() } else { sent_at } + heartbeat);
-                    // An application that only runs a worker makes no other calls, so it discovers new nodes here.
-                    self.worker.client.members().refresh_if_due();
-                }
                 () = tokio::time::sleep_until(wake) => {}
             }
-            self.close_idle_sessions();
-            if said_bye {
-                Self::close(session, outgoing).await;
-                return SessionEnd::Done;
-            }
-            if self.advance(Instant::now()) {
-                return SessionEnd::Done;
-            }
         }
+        self.sessions.close(&mut self.pool).await;
+        Ok(())
+    }
+
+    fn on_event(&mut self, session: u64, event: StreamEvent) -> Result<()> {
+        match event {
+            StreamEvent::Opened(stream) => self.sessions.on_opened(session, *stream, &mut self.pool),
+            StreamEvent::NotOpened(failure) => self.sessions.on_not_opened(session, *failure, &mut self.pool)?,
+            StreamEvent::Frame(frame) => self.on_frame(session, frame),
+            StreamEvent::Ended(event) => self.sessions.on_ended(session, event, &mut self.pool),
+        }
+        Ok(())
+    }
+
+    fn on_frame(&mut self, session: u64, frame: v1::NodeFrame) {
+        let state = self.sessions.state(session);
+        if state == State::Closing {
+            return;
+        }
+        if frame.drained && !self.worker.drained.is_cancelled() {
+            tracing::info!(
+                running = self.pool.running(),
+                "an operator is draining this worker; it will receive no more jobs"
+            );
+            self.worker.drained.cancel();
+        }
+        let go_elsewhere = frame.go_elsewhere;
+        self.pool.on_frame(session, frame);
+        // A worker that is already shutting down does not need to move to another node.
+        if go_elsewhere && matches!(self.phase, Phase::Working) {
+            self.sessions
+                .retire(session, "the node is being drained", &mut self.pool);
+        }
+        // Hand back any job that arrives while the worker is closing the session, because it will not be run.
+        if matches!(self.phase, Phase::Leaving(_)) {
+            self.pool.preempt_all();
+        }
+    }
+
+    /// Returns the sender of the active session if the worker has a frame to send.
+    fn outgoing_if_due(&mut self, now: Instant) -> Option<mpsc::Sender<v1::WorkRequest>> {
+        let (quiet, has_data) = (self.is_quiet(), self.is_bye_due() || self.pool.has_data_to_send());
+        let stream = self.sessions.active()?;
+        (has_data || (quiet && !stream.quiet_sent) || stream.heartbeat_at <= now).then(|| stream.outgoing())
+    }
+
+    /// Sends the next frame of the active session, whose stream has ended if there is no `permit`. Returns true if the
+    /// frame closes the session.
+    fn send_frame(&mut self, permit: Option<mpsc::OwnedPermit<v1::WorkRequest>>) -> bool {
+        let (quiet, bye) = (self.is_quiet(), self.is_bye_due());
+        let Some(stream) = self.sessions.active() else {
+            return false;
+        };
+        let Some(permit) = permit else {
+            self.sessions
+                .on_ended(self.sessions.newest(), Event::Disconnect, &mut self.pool);
+            return false;
+        };
+        let mut frame = v1::WorkerFrame {
+            quiet,
+            bye,
+            ..self.pool.take_frame()
+        };
+        if self.worker.drained.is_cancelled() {
+            // Withhold credits, or a new session could be assigned jobs before it is marked as quiet.
+            frame.credits = 0;
+        }
+        permit.send(work(frame));
+        stream.record_sent(quiet);
+        bye
+    }
+
+    fn is_bye_due(&self) -> bool {
+        matches!(self.phase, Phase::Leaving(_)) && self.pool.is_settled()
     }
 
     /// Returns true if the worker takes no new jobs, because it is shutting down or drained.
     fn is_quiet(&self) -> bool {
         !matches!(self.phase, Phase::Working) || self.worker.drained.is_cancelled()
-    }
-
-    /// Waits, with a timeout, for the node to receive the worker's final `bye` message and close the stream.
-    async fn close(mut session: Session, outgoing: mpsc::Sender<muster_proto::v1::WorkRequest>) {
-        drop(outgoing);
-        let ending = async { while let SessionEvent::Frame(_) = session.next(false).await {} };
-        let _ = tokio::time::timeout(BYE_TIMEOUT, ending).await;
     }
 
     /// Starts a graceful shutdown. Running jobs continue for the drain period, and jobs that have not started are
@@ -389,10 +287,10 @@ impl MainLoop {
 
     /// Returns the time at which the worker's main loop must next wake: for a lease expiry, a shutdown deadline,
     /// pending heartbeats or a health check.
-    fn wakes_at(&self) -> Instant {
+    fn wakes_at(&self, now: Instant) -> Instant {
         // Notes that are already due need no timer, because they are sent as soon as the stream has capacity.
-        let notes = self.pool.notes_due_at().filter(|at| *at > Instant::now());
-        let deadlines = self.pool.leases_end().into_iter().chain(self.phase.deadline());
+        let notes = self.pool.notes_due_at().filter(|at| *at > now);
+        let deadlines = self.sessions.wakes_at(now).into_iter().chain(self.phase.deadline());
         deadlines.chain(notes).fold(self.watchdog.due_at(), Instant::min)
     }
 
@@ -426,7 +324,7 @@ impl MainLoop {
             (!matches!(self.phase, Phase::Working), "the worker is shutting down"),
             (blocked, "the handlers' runtime is blocked"),
             (self.worker.drained.is_cancelled(), "an operator has drained the worker"),
-            (!self.has_session, NO_SESSION),
+            (self.sessions.active().is_none(), NO_SESSION),
         ];
         self.health.send_replace(Health {
             not_live: overdue,
@@ -436,10 +334,9 @@ impl MainLoop {
         });
     }
 
-    /// Expires leases, runs a due health check and advances the shutdown. Returns true once the wait for the final
+    /// Runs a due health check and advances the shutdown. Returns true once the wait for the final
     /// acknowledgements has elapsed.
     fn advance(&mut self, now: Instant) -> bool {
-        self.pool.expire_leases(now);
         if self.watchdog.due_at() <= now {
             self.check_health(now);
         }
@@ -474,6 +371,7 @@ impl MainLoop {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
 
     use super::*;
 

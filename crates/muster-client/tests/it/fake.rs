@@ -740,6 +740,7 @@ impl WorkerService for Service {
             session_id: "s".into(),
             node_id: 1,
             session_ttl,
+            ..v1::WorkerWelcome::default()
         };
         let welcome = v1::WorkResponse {
             frame: Some(v1::work_response::Frame::Welcome(welcome)),

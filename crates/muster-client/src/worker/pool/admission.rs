@@ -1,15 +1,12 @@
 //! Decides which leased jobs start, and hands back those that must not start on this worker.
 
-use std::sync::atomic::Ordering;
-
-use muster_proto::v1;
-use muster_proto::v1::attempt_report::Outcome;
 use tokio::time::Instant;
 
-use super::{Pool, Running, Waiting};
+use super::{Attempt, Pool};
 use crate::worker::builder::find_handler;
 use crate::worker::context::{Context, StopReason};
 use crate::worker::failure::JobError;
+use crate::worker::transitions::attempt::{Event, State};
 
 impl Pool {
     /// Returns true while the worker offers no free slots and hands back the jobs that arrive, because its handlers'
@@ -25,9 +22,12 @@ impl Pool {
         self.launcher.spawn_queued();
     }
 
+    /// Returns the waiting attempts in order of arrival.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = &Attempt> {
+        self.start_order.iter().filter_map(|fence| self.attempts.get(fence))
+    }
+
     fn queue_waiting(&mut self) {
-        self.isolated
-            .retain(|fence| self.leases.contains_key(fence) || self.running.contains_key(fence));
         if self.blocked {
             return self.hand_back_waiting(|_| true);
         }
@@ -35,7 +35,7 @@ impl Pool {
             return self.start_isolated();
         }
         let mut at = 0;
-        while let Some(next) = self.waiting.get(at) {
+        while let Some(next) = self.start_order.get(at).and_then(|fence| self.attempts.get(fence)) {
             if self.jobs.contains_key(&next.context.job_id()) {
                 at += 1;
                 continue;
@@ -43,7 +43,7 @@ impl Pool {
             if self.busy > 0 && self.busy + next.slots > self.slots {
                 return;
             }
-            if let Some(next) = self.waiting.remove(at) {
+            if let Some(next) = self.start_order.remove(at) {
                 self.start(next);
             }
         }
@@ -53,71 +53,36 @@ impl Pool {
         let isolated = self.isolated.clone();
         self.hand_back_waiting(|waiting| !isolated.contains(&waiting.context.fence()));
         // If the suspect kills the worker, a finished job whose report is not durable yet would be charged with a crash.
-        if self.running.is_empty()
+        if self.jobs.is_empty()
             && self.is_settled()
-            && let Some(next) = self.waiting.pop_front()
+            && let Some(next) = self.start_order.pop_front()
         {
             self.start(next);
         }
     }
 
-    fn start(&mut self, next: Waiting) {
-        let (context, slots) = (next.context, next.slots);
-        let Some(handler) = find_handler(&self.handlers, &context) else {
-            // Only a server that violates the protocol sends such a job.
-            let error = JobError::retry(format!("no handler for kind {:?}", context.kind())).with_class("NoHandler");
-            self.credits += slots;
-            self.report(&context, error.into_outcome(&[]));
+    fn start(&mut self, fence: u64) {
+        let Some(Attempt { context, .. }) = self.attempts.get(&fence) else {
             return;
         };
-        // Increment the counter first, because the handler may start on another thread immediately.
-        self.counters.running.fetch_add(1, Ordering::Relaxed);
-        let running = Running {
-            blocking: handler.blocking,
-            task: self.launcher.queue(handler, next.payload, context.clone()),
-            context,
-            session: next.session,
-            slots,
-            abandoned_at: None,
+        let Some(handler) = find_handler(&self.handlers, context) else {
+            // Only a server that violates the protocol sends such a job.
+            let error = JobError::retry(format!("no handler for kind {:?}", context.kind())).with_class("NoHandler");
+            return self.finish(fence, Some(error.into_outcome(&[])));
         };
-        self.jobs.insert(running.context.job_id(), running.context.fence());
-        self.running.insert(running.context.fence(), running);
-        self.busy += slots;
+        let event = if context.is_suspect() {
+            Event::Confirm
+        } else {
+            Event::Start
+        };
+        self.launch(fence, event, handler);
     }
 
-    /// Removes a job that is waiting for a slot, or for the cluster to confirm that it may start, and frees its slots.
-    /// Returns `None` if its handler has started.
-    pub(super) fn withdraw(&mut self, fence: u64) -> Option<Context> {
-        if let Some(running) = self.running.get(&fence) {
-            return running.context.is_suspect().then(|| self.abort_unstarted(fence))?;
+    /// Hands back the jobs whose task has been spawned but whose handler has not started.
+    pub(super) fn hand_back_unstarted(&mut self) {
+        for fence in self.fences(Attempt::abort_unstarted) {
+            self.finish(fence, None);
         }
-        let at = self
-            .waiting
-            .iter()
-            .position(|waiting| waiting.context.fence() == fence)?;
-        let waiting = self.waiting.remove(at)?;
-        self.credits += waiting.slots;
-        Some(waiting.context)
-    }
-
-    /// Aborts and removes the matching attempts whose task has been spawned but whose handler has not started. Returns
-    /// the contexts of the attempts that still need a report.
-    pub(super) fn withdraw_launched(&mut self, matches: impl Fn(&Running) -> bool) -> Vec<Context> {
-        let matching = self.running.iter().filter(|(_, running)| matches(running));
-        let fences: Vec<u64> = matching.map(|(fence, _)| *fence).collect();
-        fences
-            .into_iter()
-            .filter_map(|fence| self.abort_unstarted(fence))
-            .collect()
-    }
-
-    fn abort_unstarted(&mut self, fence: u64) -> Option<Context> {
-        if !self.running.get(&fence)?.context.claim() {
-            return None;
-        }
-        let running = self.take_running(fence)?;
-        running.task.abort();
-        (!running.is_abandoned()).then_some(running.context)
     }
 
     /// Returns true if the job's handler processes jobs in groups, and the job is still waiting for its group to fill.
@@ -128,13 +93,11 @@ impl Pool {
 
     /// Hands back to the cluster all leased jobs whose handlers have not started.
     pub(in crate::worker) fn return_waiting(&mut self) {
-        for context in self.withdraw_launched(|running| running.context.is_suspect()) {
-            self.report(&context, Outcome::Preempted(v1::Preempted {}));
+        for fence in self.fences(|attempt| attempt.state == State::Confirming && attempt.abort_unstarted()) {
+            self.finish(fence, None);
         }
-        for running in self.running.values() {
-            if self.awaits_group(&running.context) {
-                running.context.stop(StopReason::Shutdown);
-            }
+        for fence in self.fences(|attempt| attempt.state.is_launched() && self.awaits_group(&attempt.context)) {
+            self.stop(fence, StopReason::Shutdown);
         }
         self.hand_back_waiting(|_| true);
     }
@@ -143,7 +106,7 @@ impl Pool {
     /// run them in time. The timeouts of a suspect start only when it is confirmed.
     pub(in crate::worker) fn hand_back_overdue(&mut self, now: Instant) {
         self.hand_back_waiting(|waiting| {
-            let (context, waited) = (&waiting.context, now.saturating_duration_since(waiting.arrived_at));
+            let (context, waited) = (&waiting.context, now.saturating_duration_since(waiting.since));
             let is_overdue = context.time_left().is_some_and(|left| left <= waited)
                 || context.heartbeat_timeout().is_some_and(|timeout| timeout / 2 <= waited);
             is_overdue && !context.is_suspect()
@@ -151,17 +114,9 @@ impl Pool {
     }
 
     /// Hands back to the cluster the matching jobs that are waiting for a slot.
-    fn hand_back_waiting(&mut self, matches: impl Fn(&Waiting) -> bool) {
-        for _ in 0..self.waiting.len() {
-            let Some(waiting) = self.waiting.pop_front() else {
-                return;
-            };
-            if matches(&waiting) {
-                self.credits += waiting.slots;
-                self.report(&waiting.context, Outcome::Preempted(v1::Preempted {}));
-            } else {
-                self.waiting.push_back(waiting);
-            }
+    fn hand_back_waiting(&mut self, matches: impl Fn(&Attempt) -> bool) {
+        for fence in self.fences(|attempt| attempt.state == State::Waiting && matches(attempt)) {
+            self.stop(fence, StopReason::Shutdown);
         }
     }
 }

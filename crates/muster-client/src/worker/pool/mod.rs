@@ -1,12 +1,13 @@
 //! Tracks a worker's attempts, leases and pending reports, independently of any stream.
 
 mod admission;
+mod effects;
 mod recovery;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use futures_util::future::AbortHandle;
 use muster_proto::v1;
 use muster_proto::v1::attempt_report::Outcome;
@@ -17,9 +18,11 @@ use super::attempt::Launcher;
 use super::builder::{Handlers, Worker};
 use super::children::spec_bytes;
 use super::context::{Context, StopReason};
+use super::failure::JobError;
 use super::notes::Notes;
-use super::state::State;
+use super::state::State as SharedValues;
 use super::stats::{Counters, add};
+use super::transitions::attempt::State;
 use super::{journal, secret};
 use crate::client::Client;
 use crate::encryption::codec::Codec;
@@ -31,66 +34,58 @@ const REPORTS_MAX: usize = 10_000;
 /// 20 MiB. A larger message would close the session, and would be resent on the next one.
 const REPORT_BYTES_MAX: usize = 8 << 20;
 
-/// A leased job that is waiting for a free slot, or for an earlier attempt of the same job to stop.
-struct Waiting {
+/// A leased job, from its arrival until its lease has ended and its handler has stopped.
+struct Attempt {
+    state: State,
     context: Context,
+    /// The payload, until the attempt's task takes it.
     payload: v1::Payload,
+    /// The serial number of the worker session that holds the lease.
     session: u64,
     slots: u32,
-    arrived_at: Instant,
-}
-
-struct Running {
-    context: Context,
-    task: AbortHandle,
+    /// The time at which the job arrived, or at which its handler was abandoned.
+    since: Instant,
+    task: Option<AbortHandle>,
     /// True if the attempt's handler runs on a blocking thread, and therefore cannot be interrupted.
     blocking: bool,
-    /// The serial number of the worker session through which the job was leased.
-    session: u64,
-    /// Number of slots that the attempt occupies.
-    slots: u32,
-    /// The time since which the handler's result is ignored, because the attempt's lease is lost or its outcome was
-    /// already reported.
-    abandoned_at: Option<Instant>,
+    /// The unacknowledged report.
+    report: Option<v1::AttemptReport>,
 }
 
-impl Running {
-    /// Asks the handler to stop, aborts it unless it is a blocking handler, and ignores its result from now on. The
-    /// attempt keeps its slots until the handler has actually stopped.
-    fn abandon(&mut self, reason: StopReason) {
-        self.abandoned_at.get_or_insert_with(Instant::now);
+impl Attempt {
+    /// Aborts the attempt's task if its handler has not started, and returns true if it did.
+    fn abort_unstarted(&self) -> bool {
+        let Some(task) = self.task.as_ref().filter(|_| self.context.claim()) else {
+            return false;
+        };
+        task.abort();
+        true
+    }
+
+    /// Asks the handler to stop, and aborts it unless it is a blocking handler.
+    fn abort_handler(&self, reason: StopReason) {
         self.context.stop(reason);
-        if !self.blocking {
-            self.task.abort();
+        if let Some(task) = self.task.as_ref().filter(|_| !self.blocking) {
+            task.abort();
         }
     }
-
-    fn is_abandoned(&self) -> bool {
-        self.abandoned_at.is_some()
-    }
-}
-
-/// An attempt that is leased to this worker and whose outcome the cluster has not acknowledged yet.
-struct Lease {
-    session: u64,
-    context: Context,
 }
 
 pub(super) struct Pool {
     handlers: Arc<Handlers>,
-    state: Arc<State>,
+    state: Arc<SharedValues>,
     codec: Codec,
     client: Client,
     counters: Arc<Counters>,
-    /// The worker's running attempts, by fencing token.
-    running: BTreeMap<u64, Running>,
+    /// All attempts, by fencing token.
+    attempts: BTreeMap<u64, Attempt>,
     /// The fencing token of each job's running attempt on this worker. A job has at most one.
     jobs: HashMap<JobId, u64>,
     /// Number of slots that running attempts occupy, and the total number of slots.
     busy: u32,
     slots: u32,
-    /// Jobs that are leased to this worker but have not started, oldest first.
-    waiting: VecDeque<Waiting>,
+    /// The fencing tokens of the waiting attempts, in order of arrival.
+    start_order: VecDeque<u64>,
     /// The fencing tokens of the jobs that must run alone because they are suspected of crashing workers, from their
     /// arrival until their reports are acknowledged.
     isolated: Vec<u64>,
@@ -102,14 +97,9 @@ pub(super) struct Pool {
     launcher: Arc<Launcher>,
     /// The attempt outcomes and the number of freed slots (credits) that have not been sent to the node yet.
     reports: Vec<v1::AttemptReport>,
-    credits: u32,
-    /// Attempt outcomes that were sent to the node but not yet acknowledged, by fencing token.
-    unacknowledged: BTreeMap<u64, v1::AttemptReport>,
-    /// The attempts that are leased to this worker and have no acknowledged outcome yet, by fencing token.
-    leases: HashMap<u64, Lease>,
+    credits: i64,
+    /// The serial number of the session that receives the credits.
     session: u64,
-    /// The worker's closed sessions by serial number, each with the latest time until which its leases remain valid.
-    closed_sessions: BTreeMap<u64, Instant>,
     /// Maximum number of slots that running and waiting jobs may hold: the concurrency plus the prefetch.
     capacity: u32,
     /// The unsent heartbeats, progress reports and checkpoints of running handlers.
@@ -147,11 +137,11 @@ impl Pool {
             codec: worker.client.codec().clone(),
             client: worker.client.clone(),
             counters: Arc::clone(&worker.counters),
-            running: BTreeMap::new(),
+            attempts: BTreeMap::new(),
             jobs: HashMap::new(),
             busy: 0,
             slots: worker.concurrency,
-            waiting: VecDeque::new(),
+            start_order: VecDeque::new(),
             isolated: Vec::new(),
             blocked: false,
             abandoned: Vec::new(),
@@ -159,10 +149,7 @@ impl Pool {
             launcher: Launcher::new(runtime, Arc::clone(&worker.counters)),
             reports: Vec::new(),
             credits: 0,
-            unacknowledged: BTreeMap::new(),
-            leases: HashMap::new(),
             session: 0,
-            closed_sessions: BTreeMap::new(),
             capacity: worker.concurrency + worker.prefetch,
             notes: Arc::default(),
         }
@@ -171,17 +158,17 @@ impl Pool {
     /// Returns true if no job is waiting to start, and any handlers that are still running have lost their leases or
     /// already had their outcomes reported.
     pub(super) fn is_idle(&self) -> bool {
-        self.waiting.is_empty() && self.running.values().all(Running::is_abandoned)
+        self.start_order.is_empty() && !self.attempts.values().any(|attempt| attempt.state.is_launched())
     }
 
     /// Returns true if the worker holds a lease on any attempt whose outcome the cluster has not yet acknowledged.
     pub(super) fn has_leases(&self) -> bool {
-        !self.leases.is_empty()
+        self.leases().next().is_some()
     }
 
     /// Returns true if the cluster has acknowledged the outcomes of all finished attempts.
     pub(super) fn is_settled(&self) -> bool {
-        self.reports.is_empty() && self.unacknowledged.is_empty()
+        self.reports.is_empty() && !self.leases().any(|attempt| attempt.state.awaits_acknowledgement())
     }
 
     pub(super) fn has_data_to_send(&self) -> bool {
@@ -202,43 +189,34 @@ impl Pool {
     }
 
     pub(super) fn running(&self) -> usize {
-        self.running.len()
+        self.jobs.len()
     }
 
-    /// Returns the earliest time at which the leases of a closed session expire.
-    pub(super) fn leases_end(&self) -> Option<Instant> {
-        self.closed_sessions.values().min().copied()
+    fn leases(&self) -> impl Iterator<Item = &Attempt> {
+        self.attempts.values().filter(|attempt| attempt.state.holds_lease())
     }
 
-    /// Returns the serial number of the worker's most recently opened session.
-    pub(super) fn session(&self) -> u64 {
-        self.session
+    /// Returns the fencing tokens of the matching attempts.
+    fn fences(&self, matches: impl Fn(&Attempt) -> bool) -> Vec<u64> {
+        let matching = self.attempts.iter().filter(|(_, attempt)| matches(attempt));
+        matching.map(|(fence, _)| *fence).collect()
     }
 
-    /// Returns true if an attempt that was leased through the session with this serial number, or an earlier one, has
-    /// no acknowledged outcome yet.
-    pub(super) fn has_leases_up_to(&self, session: u64) -> bool {
-        self.leases.values().any(|lease| lease.session <= session)
+    pub(super) fn has_leases_of(&self, session: u64) -> bool {
+        self.leases().any(|attempt| attempt.session == session)
     }
 
     /// Prepares for a new worker session: offers all free slots to the node, and queues unacknowledged outcomes,
     /// checkpoints and log lines for resending.
-    pub(super) fn session_opened(&mut self) {
-        self.session += 1;
+    pub(super) fn session_opened(&mut self, session: u64) {
+        self.session = session;
         self.abandoned_unsent = !self.abandoned.is_empty();
-        let waiting: u32 = self.waiting.iter().map(|waiting| waiting.slots).sum();
-        self.credits = self.capacity.saturating_sub(self.busy + waiting);
-        self.reports
-            .extend(std::mem::take(&mut self.unacknowledged).into_values());
-        for lease in self.leases.values() {
-            lease.context.resend_notes();
-        }
-    }
-
-    /// Records that a session has closed. Its leases are no longer renewed and expire at `leases_until`.
-    pub(super) fn session_closed(&mut self, session: u64, leases_until: Instant) {
-        if !self.is_idle() {
-            self.closed_sessions.insert(session, leases_until);
+        let holders = self.attempts.values().filter(|attempt| attempt.state.holds_slots());
+        let held: u32 = holders.map(|attempt| attempt.slots).sum();
+        self.credits = i64::from(self.capacity) - i64::from(held);
+        self.reports = self.leases().filter_map(|attempt| attempt.report.clone()).collect();
+        for attempt in self.leases() {
+            attempt.context.resend_notes();
         }
     }
 
@@ -254,19 +232,20 @@ impl Pool {
         });
         let rest = self.reports.split_off(fits.count());
         let reports = std::mem::replace(&mut self.reports, rest);
-        for report in &reports {
-            self.unacknowledged.insert(report.fence, report.clone());
-        }
         // The final notes of the reported attempts come first, followed by other notes.
-        let lease = |fence| self.leases.get(&fence).map(|lease| &lease.context);
+        let lease = |fence: u64| {
+            let attempt = self.attempts.get(&fence)?;
+            attempt.state.holds_lease().then_some(&attempt.context)
+        };
         let notes = self
             .notes
             .take(reports.iter().map(|report| report.fence), lease, &self.codec);
         let credits = if self.is_paused() {
             0
         } else {
-            std::mem::take(&mut self.credits)
+            u32::try_from(self.credits).unwrap_or(0)
         };
+        self.credits -= i64::from(credits);
         v1::WorkerFrame {
             notes,
             reports,
@@ -280,38 +259,42 @@ impl Pool {
     }
 
     /// Processes a frame from the node: its acknowledgements, stop requests and new jobs.
-    pub(super) fn on_frame(&mut self, frame: v1::NodeFrame) {
+    pub(super) fn on_frame(&mut self, session: u64, frame: v1::NodeFrame) {
         for ack in frame.acks {
-            self.on_ack(&ack);
+            self.record_ack(&ack);
+            self.acknowledge(ack.fence);
         }
         for stop in frame.stops {
             match stop.reason() {
-                v1::stop_attempt::Reason::LeaseLost => self.lease_lost(stop.fence),
-                v1::stop_attempt::Reason::Cancel => {
-                    if let Some(context) = self.withdraw(stop.fence) {
-                        self.report(&context, Outcome::Cancelled(v1::AttemptCancelled {}));
-                    } else if let Some(running) = self.running.get(&stop.fence) {
-                        running.context.stop(StopReason::Cancel);
-                    }
-                }
+                v1::stop_attempt::Reason::LeaseLost => self.lose(stop.fence),
+                v1::stop_attempt::Reason::Cancel => self.stop(stop.fence, StopReason::Cancel),
                 v1::stop_attempt::Reason::Unspecified => {}
             }
         }
         let now = Instant::now();
         for job in frame.jobs {
-            self.arrive(job, now);
+            self.arrive(session, job, now);
         }
         self.start_waiting();
     }
 
-    fn arrive(&mut self, mut job: v1::LeasedJob, arrived_at: Instant) {
+    fn arrive(&mut self, session: u64, mut job: v1::LeasedJob, arrived_at: Instant) {
         let (fence, slots) = (job.fence, job.slots.max(1));
+        if session != self.session {
+            // The job takes slots that the worker has also offered to the newer session.
+            self.credits -= i64::from(slots);
+        }
         let Ok(id) = job.id.parse::<JobId>() else {
             // Only a server that violates the protocol sends such an ID, and no server could process a report for it.
             tracing::error!(id = job.id, "received a job whose ID is not a UUID");
-            self.credits += slots;
+            self.credits += i64::from(slots);
             return;
         };
+        if self.attempts.contains_key(&fence) {
+            tracing::error!(id = job.id, fence, "received the same lease twice");
+            self.credits += i64::from(slots);
+            return;
+        }
         // All handlers share this process, so every kind of isolation means running alone.
         if job.isolation != i32::from(v1::Isolation::Unspecified) {
             self.isolated.push(fence);
@@ -320,70 +303,66 @@ impl Pool {
         job.checkpoint = secret::open_checkpoint(&self.codec, &mut job);
         let (state, notes) = (Arc::clone(&self.state), Arc::clone(&self.notes));
         let context = Context::new(id, job, state, notes, self.client.clone());
-        self.stop_earlier_attempts(id, fence);
-        let lease = Lease {
-            session: self.session,
-            context: context.clone(),
-        };
-        self.leases.insert(fence, lease);
-        self.waiting.push_back(Waiting {
+        self.stop_earlier_attempts(session, id, fence);
+        let attempt = Attempt {
+            state: State::Waiting,
             context,
             payload,
-            session: self.session,
+            session,
             slots,
-            arrived_at,
-        });
+            since: arrived_at,
+            task: None,
+            blocking: false,
+            report: None,
+        };
+        self.attempts.insert(fence, attempt);
+        self.start_order.push_back(fence);
     }
 
     /// Stops the earlier attempts of a job. A job has only one lease at a time, so a new lease implies that earlier
     /// leases are lost.
-    fn stop_earlier_attempts(&mut self, job: JobId, fence: u64) {
+    fn stop_earlier_attempts(&mut self, session: u64, job: JobId, fence: u64) {
         if let Some(earlier) = self.jobs.get(&job).copied().filter(|earlier| *earlier < fence) {
-            self.lease_lost(earlier);
+            self.lose(earlier);
         }
         // The cluster revokes a lease without notice only if its session has closed.
-        if !self.closed_sessions.is_empty() {
-            let is_earlier_attempt =
-                |waiting: &&Waiting| waiting.context.job_id() == job && waiting.context.fence() < fence;
-            let earlier: Vec<_> = self
-                .waiting
-                .iter()
-                .filter(is_earlier_attempt)
-                .map(|waiting| waiting.context.fence())
-                .collect();
-            for fence in earlier {
-                self.lease_lost(fence);
-            }
+        let earlier = self
+            .waiting()
+            .take_while(|attempt| attempt.session != session)
+            .find(|attempt| attempt.context.job_id() == job && attempt.context.fence() < fence)
+            .map(|attempt| attempt.context.fence());
+        if let Some(earlier) = earlier {
+            self.lose(earlier);
         }
     }
 
-    fn on_ack(&mut self, ack: &v1::ReportAck) {
-        let lease = self.leases.remove(&ack.fence);
-        let Some(report) = self.unacknowledged.remove(&ack.fence) else {
+    fn record_ack(&self, ack: &v1::ReportAck) {
+        let Some(Attempt {
+            context,
+            report: Some(report),
+            ..
+        }) = self.attempts.get(&ack.fence)
+        else {
             return;
         };
         if ack.result() == v1::report_ack::Result::LeaseLost {
             add(&self.counters.leases_lost);
-            if let Some(lease) = lease {
-                journal::too_late(&lease.context);
-            }
+            journal::too_late(context);
             return;
         }
-        match report.outcome {
+        match &report.outcome {
             Some(Outcome::Succeeded(done))
                 if !done.children.is_empty()
                     && !matches!(ack.state(), v1::JobState::Succeeded | v1::JobState::Unspecified) =>
             {
                 add(&self.counters.failed);
-                if let Some(lease) = lease {
-                    journal::child_job_rejected(&lease.context);
-                }
+                journal::child_job_rejected(context);
             }
             Some(Outcome::Succeeded(_)) => add(&self.counters.succeeded),
             Some(Outcome::Failed(_)) => {
                 add(&self.counters.failed);
-                if let Some(lease) = lease.filter(|_| ack.state() == v1::JobState::Dead) {
-                    journal::dead(&lease.context);
+                if ack.state() == v1::JobState::Dead {
+                    journal::dead(context);
                 }
             }
             Some(Outcome::Snoozed(_)) => add(&self.counters.snoozed),
@@ -395,145 +374,76 @@ impl Pool {
         }
     }
 
-    fn count_running(&self) {
-        let running = self.running.len() as u64;
-        self.counters.running.store(running, Ordering::Relaxed);
-    }
-
     /// Waits until an attempt has finished. Cancel-safe.
     pub(super) async fn wait_for_finished(&self) {
         self.launcher.wait_for_finished().await;
-    }
-
-    /// Removes an attempt whose handler has stopped or will never start, and frees its slots.
-    fn take_running(&mut self, fence: u64) -> Option<Running> {
-        let running = self.running.remove(&fence)?;
-        self.jobs.remove(&running.context.job_id());
-        self.credits += running.slots;
-        self.busy -= running.slots;
-        self.count_running();
-        Some(running)
     }
 
     /// Collects the attempts whose handlers have finished, queues their outcomes for reporting, and starts waiting jobs
     /// in the freed slots.
     pub(super) fn take_finished(&mut self) {
         for finished in self.launcher.take_finished() {
-            let Some(running) = self
-                .take_running(finished.fence)
-                .filter(|running| !running.is_abandoned())
-            else {
-                continue;
-            };
-            let stop = running.context.stop_reason();
-            let outcome = match finished.result {
-                None => {
-                    self.leases.remove(&finished.fence);
-                    add(&self.counters.leases_lost);
-                    continue;
-                }
-                Some(Ok(result)) => Outcome::Succeeded(v1::Succeeded {
-                    result,
-                    result_json: None,
-                    children: std::mem::take(&mut running.context.children().lock().jobs),
-                }),
-                Some(Err(_)) if stop == Some(StopReason::Cancel) => Outcome::Cancelled(v1::AttemptCancelled {}),
-                Some(Err(error)) if stop == Some(StopReason::Shutdown) && error.suspension().is_none() => {
-                    Outcome::Preempted(v1::Preempted {})
-                }
-                Some(Err(error)) => error.into_outcome(running.context.limit_keys()),
-            };
-            self.report(&running.context, outcome);
+            let attempt = self
+                .attempts
+                .get(&finished.fence)
+                .filter(|attempt| attempt.state.is_launched());
+            let outcome = attempt
+                .zip(finished.result)
+                .map(|(attempt, result)| outcome_of(&attempt.context, result));
+            if outcome.is_none() {
+                self.lose(finished.fence);
+            }
+            self.finish(finished.fence, outcome);
         }
         self.start_waiting();
     }
 
-    fn report(&mut self, context: &Context, outcome: Outcome) {
-        journal::attempt_finished(context, &outcome);
-        let job_id = context.job_id().to_string();
-        let outcome = secret::seal(
-            &self.codec,
-            (context.tenant(), context.kind()),
-            context.limit_keys(),
-            &job_id,
-            outcome,
-        );
-        self.reports.push(v1::AttemptReport {
-            job_id,
-            fence: context.fence(),
-            outcome: Some(outcome),
-        });
-    }
-
-    /// Removes or stops the attempt with this fencing token, because its lease is lost. No outcome is reported for it.
-    fn lease_lost(&mut self, fence: u64) {
-        if self.withdraw(fence).is_some() {
-            self.leases.remove(&fence);
-            add(&self.counters.leases_lost);
-        }
-        if let Some(running) = self.running.get_mut(&fence)
-            && !running.is_abandoned()
-        {
-            self.leases.remove(&fence);
-            add(&self.counters.leases_lost);
-            running.abandon(StopReason::LeaseLost);
-            journal::lease_lost(&running.context, running.blocking);
-        }
-    }
-
-    /// Stops the attempts of closed sessions whose leases have expired.
-    pub(super) fn expire_leases(&mut self, now: Instant) {
-        if self.leases_end().is_none_or(|end| end > now) {
-            return;
-        }
-        let expired = self.closed_sessions.iter().filter(|(_, until)| **until <= now);
-        let expired: Vec<u64> = expired.map(|(session, _)| *session).collect();
-        self.closed_sessions.retain(|_, until| *until > now);
-        let running = self.running.iter().map(|(fence, running)| (*fence, running.session));
-        let waiting = self
-            .waiting
-            .iter()
-            .map(|waiting| (waiting.context.fence(), waiting.session));
-        let gone = running.chain(waiting).filter(|(_, session)| expired.contains(session));
-        let gone: Vec<u64> = gone.map(|(fence, _)| fence).collect();
-        for fence in gone {
-            self.lease_lost(fence);
+    /// Stops the attempts of a session that has expired.
+    pub(super) fn lose_leases(&mut self, session: u64) {
+        for fence in self.fences(|attempt| attempt.session == session) {
+            self.lose(fence);
         }
         self.start_waiting();
     }
 
-    /// Asks all attempts to stop because the worker is shutting down.
-    pub(super) fn ask_to_stop(&self) {
-        for running in self.running.values() {
-            running.context.stop(StopReason::Shutdown);
+    /// Asks all running attempts to stop because the worker is shutting down.
+    pub(super) fn ask_to_stop(&mut self) {
+        for fence in self.fences(|attempt| attempt.state.is_launched()) {
+            self.stop(fence, StopReason::Shutdown);
         }
     }
 
     /// Hands all waiting and running jobs back to the cluster, and stops their handlers.
     pub(super) fn preempt_all(&mut self) {
-        self.return_waiting();
-        for context in self.abandon_all(StopReason::Shutdown) {
-            self.report(&context, Outcome::Preempted(v1::Preempted {}));
+        for fence in self.fences(|_| true) {
+            self.give_up(fence, StopReason::Shutdown, None);
         }
     }
+}
 
-    /// Stops all running handlers and ignores their results from now on. Returns the contexts of the attempts whose
-    /// outcome must still be reported.
-    fn abandon_all(&mut self, reason: StopReason) -> Vec<Context> {
-        let active = self.running.values_mut().filter(|running| !running.is_abandoned());
-        let abandoned = active.map(|running| {
-            running.abandon(reason);
-            running.context.clone()
-        });
-        abandoned.collect()
+/// Converts a handler's result to the outcome of its attempt.
+fn outcome_of(context: &Context, result: Result<Bytes, JobError>) -> Outcome {
+    match (result, context.stop_reason()) {
+        (Ok(result), _) => Outcome::Succeeded(v1::Succeeded {
+            result,
+            result_json: None,
+            children: std::mem::take(&mut context.children().lock().jobs),
+        }),
+        (Err(_), Some(StopReason::Cancel)) => Outcome::Cancelled(v1::AttemptCancelled {}),
+        (Err(error), Some(StopReason::Shutdown)) if error.suspension().is_none() => {
+            Outcome::Preempted(v1::Preempted {})
+        }
+        (Err(error), _) => error.into_outcome(context.limit_keys()),
     }
 }
 
 impl Drop for Pool {
     /// Stops the remaining attempts, because nothing renews their leases any more.
     fn drop(&mut self) {
-        self.withdraw_launched(|_| true);
-        self.abandon_all(StopReason::LeaseLost);
+        self.hand_back_unstarted();
+        for attempt in self.attempts.values().filter(|attempt| attempt.state.is_launched()) {
+            attempt.abort_handler(StopReason::LeaseLost);
+        }
     }
 }
 

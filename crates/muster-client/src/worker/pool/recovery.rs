@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use muster_proto::v1;
-use muster_proto::v1::attempt_report::Outcome;
 
-use super::{Pool, Running};
+use super::{Attempt, Pool};
 use crate::worker::context::StopReason;
 use crate::worker::failure::JobError;
 
@@ -28,13 +27,11 @@ impl Pool {
         if !blocked {
             return;
         }
-        for context in self.withdraw_launched(|_| true) {
-            self.report(&context, Outcome::Preempted(v1::Preempted {}));
-        }
-        let is_expiring = |running: &Running| {
-            !running.is_abandoned() && running.context.time_left().is_some_and(|left| left <= REPORT_MARGIN)
+        self.hand_back_unstarted();
+        let is_expiring = |attempt: &Attempt| {
+            attempt.state.is_launched() && attempt.context.time_left().is_some_and(|left| left <= REPORT_MARGIN)
         };
-        if self.running.values().any(is_expiring) {
+        if self.attempts.values().any(is_expiring) {
             self.report_blocked();
         }
     }
@@ -42,27 +39,27 @@ impl Pool {
     /// Reports the running attempts as crashed because the handlers' runtime is blocked. The worker cannot tell which
     /// of them blocks it.
     pub(in crate::worker) fn report_blocked(&mut self) {
-        for context in self.abandon_all(StopReason::LeaseLost) {
-            let error = if self.awaits_group(&context) {
-                JobError::preempted()
-            } else {
-                JobError::blocked()
-            };
-            self.report(&context, error.into_outcome(&[]));
+        for fence in self.fences(|attempt| attempt.state.is_launched()) {
+            let is_in_handler = self
+                .attempts
+                .get(&fence)
+                .is_some_and(|attempt| !self.awaits_group(&attempt.context));
+            let outcome = is_in_handler.then(|| JobError::blocked().into_outcome(&[]));
+            self.give_up(fence, StopReason::LeaseLost, outcome);
         }
     }
 
     /// Queues the list of abandoned attempts for the node if it has changed.
     pub(in crate::worker) fn update_abandoned(&mut self) {
-        let describe = |running: &Running| v1::AbandonedAttempt {
-            job_id: running.context.job_id().to_string(),
-            fence: running.context.fence(),
-            tenant: running.context.tenant().to_owned(),
-            kind: running.context.kind().to_owned(),
-            slots: running.slots,
+        let describe = |attempt: &Attempt| v1::AbandonedAttempt {
+            job_id: attempt.context.job_id().to_string(),
+            fence: attempt.context.fence(),
+            tenant: attempt.context.tenant().to_owned(),
+            kind: attempt.context.kind().to_owned(),
+            slots: attempt.slots,
             holder: None,
         };
-        let abandoned = self.running.values().filter(|running| running.is_abandoned());
+        let abandoned = self.attempts.values().filter(|attempt| attempt.state.is_abandoned());
         let abandoned: Vec<_> = abandoned.take(ABANDONED_MAX).map(describe).collect();
         if abandoned != self.abandoned {
             self.abandoned = abandoned;
@@ -70,9 +67,9 @@ impl Pool {
         }
     }
 
-    fn overdue(&self, grace: Duration) -> impl Iterator<Item = &Running> {
-        let is_overdue = move |running: &&Running| running.abandoned_at.is_some_and(|at| at.elapsed() >= grace);
-        self.running.values().filter(is_overdue)
+    fn overdue(&self, grace: Duration) -> impl Iterator<Item = &Attempt> {
+        let is_overdue = move |attempt: &&Attempt| attempt.state.is_abandoned() && attempt.since.elapsed() >= grace;
+        self.attempts.values().filter(is_overdue)
     }
 
     /// Describes the handlers that have outlived their leases by `grace`, if there are any.
@@ -89,7 +86,7 @@ impl Pool {
     /// Returns true if handlers that have outlived their leases by `grace` hold at least half of the slots, or keep the
     /// worker from taking jobs.
     pub(in crate::worker) fn is_stuck(&self, grace: Duration) -> bool {
-        let held: u32 = self.overdue(grace).map(|running| running.slots).sum();
+        let held: u32 = self.overdue(grace).map(|attempt| attempt.slots).sum();
         held > 0 && (self.is_paused() || 2 * held >= self.slots)
     }
 }

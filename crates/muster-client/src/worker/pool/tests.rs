@@ -1,12 +1,12 @@
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 
 use super::*;
 use crate::jobs::definition::Job;
-use crate::worker::failure::JobError;
 
 const TTL: Duration = Duration::from_secs(10);
 
@@ -38,7 +38,7 @@ fn pool() -> (Pool, Receiver<u64>, Sender<()>) {
         .raw_handler("stuck", |_, _| std::future::pending())
         .blocking_handler(block);
     let mut pool = Pool::new(&worker.build().unwrap(), Handle::current());
-    pool.session_opened();
+    pool.session_opened(1);
     (pool, started, go)
 }
 
@@ -53,10 +53,13 @@ fn deliver(pool: &mut Pool, kind: &str, job: JobId, fence: u64) {
         fence,
         ..v1::LeasedJob::default()
     };
-    pool.on_frame(v1::NodeFrame {
-        jobs: vec![job],
-        ..v1::NodeFrame::default()
-    });
+    pool.on_frame(
+        pool.session,
+        v1::NodeFrame {
+            jobs: vec![job],
+            ..v1::NodeFrame::default()
+        },
+    );
 }
 
 async fn finish_next(pool: &mut Pool) {
@@ -67,16 +70,13 @@ async fn finish_next(pool: &mut Pool) {
 }
 
 #[tokio::test]
-async fn leases_expire_on_time_without_new_session() {
+async fn leases_expire_without_new_session() {
     let (mut pool, ..) = pool();
     deliver(&mut pool, "stuck", JobId::new(), 1);
-    let expires_at = Instant::now() + TTL;
-    pool.session_closed(1, expires_at);
-    pool.expire_leases(expires_at - Duration::from_millis(1));
     assert!(!pool.is_idle());
-    pool.expire_leases(expires_at);
+    pool.lose_leases(1);
     finish_next(&mut pool).await;
-    assert_eq!((pool.running(), pool.leases_end()), (0, None));
+    assert_eq!((pool.running(), pool.has_leases()), (0, false));
     assert!(pool.is_settled(), "an expired lease needs no report");
 }
 
@@ -84,13 +84,11 @@ async fn leases_expire_on_time_without_new_session() {
 async fn only_leases_of_closed_session_expire() {
     let (mut pool, ..) = pool();
     deliver(&mut pool, "stuck", JobId::new(), 1);
-    let expires_at = Instant::now() + TTL;
-    pool.session_closed(1, expires_at);
-    pool.session_opened();
+    pool.session_opened(2);
     deliver(&mut pool, "stuck", JobId::new(), 2);
-    pool.expire_leases(expires_at);
+    pool.lose_leases(1);
     finish_next(&mut pool).await;
-    assert_eq!(pool.running.keys().copied().collect::<Vec<_>>(), [2]);
+    assert_eq!(pool.attempts.keys().copied().collect::<Vec<_>>(), [2]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -99,17 +97,16 @@ async fn redelivered_job_waits_for_its_blocked_handler() {
     let job = JobId::new();
     deliver(&mut pool, "block", job, 1);
     assert_eq!(started.recv(), Ok(1));
-    pool.session_closed(1, Instant::now() + TTL);
-    pool.session_opened();
+    pool.session_opened(2);
     deliver(&mut pool, "block", job, 2);
-    let context = pool.running[&1].context.clone();
+    let context = pool.attempts[&1].context.clone();
     assert_eq!(context.stop_reason(), Some(StopReason::LeaseLost));
     // A different job does not wait for the blocked handler.
     deliver(&mut pool, "block", JobId::new(), 3);
     assert_eq!(started.recv(), Ok(3));
     go.send(()).unwrap();
     go.send(()).unwrap();
-    while pool.running.contains_key(&1) {
+    while pool.attempts.contains_key(&1) {
         finish_next(&mut pool).await;
     }
     assert_eq!(started.recv(), Ok(2));
@@ -161,7 +158,7 @@ async fn worker_is_stuck_once_overdue_handlers_hold_half_of_its_slots() {
     for (fence, is_stuck) in [(1, false), (2, true)] {
         deliver(&mut pool, "block", JobId::new(), fence);
         assert_eq!(started.recv(), Ok(fence));
-        pool.lease_lost(fence);
+        pool.lose(fence);
         assert!(pool.describe_overdue(Duration::ZERO).unwrap().contains("of kind block"));
         assert_eq!(pool.is_stuck(Duration::ZERO), is_stuck);
     }
@@ -169,4 +166,95 @@ async fn worker_is_stuck_once_overdue_handlers_hold_half_of_its_slots() {
         (pool.describe_overdue(Duration::MAX), pool.is_stuck(Duration::MAX)),
         (None, false)
     );
+}
+
+/// Sends the pool's next frame to a node that acknowledges every report, and returns the frame's credits.
+fn exchange(pool: &mut Pool) -> u32 {
+    let frame = pool.take_frame();
+    let ack = |report: &v1::AttemptReport| v1::ReportAck {
+        fence: report.fence,
+        ..v1::ReportAck::default()
+    };
+    let response = v1::NodeFrame {
+        acks: frame.reports.iter().map(ack).collect(),
+        ..v1::NodeFrame::default()
+    };
+    pool.on_frame(pool.session, response);
+    frame.credits
+}
+
+#[tokio::test]
+async fn random_events_end_each_lease_once_and_leak_no_slot() {
+    // This node never responds, so a suspect stays in `Confirming`.
+    let node = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let client = Client::builder()
+        .addresses([node.local_addr().unwrap().to_string()])
+        .connect_lazy()
+        .unwrap();
+    let jobs = [(); 8].map(|()| JobId::new());
+    for seed in 0..200 {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let worker = Worker::builder(&client)
+            .concurrency(4)
+            .prefetch(4)
+            .raw_handler("stuck", |_, _| std::future::pending())
+            .raw_handler("quick", |_, _| std::future::ready(Ok(Bytes::new())));
+        let mut pool = Pool::new(&worker.build().unwrap(), Handle::current());
+        pool.session_opened(1);
+        let (mut leased, mut credits) = (0_u64, 0_u32);
+        for _ in 0..200 {
+            let recent = leased.saturating_sub(rng.random_range(0..6));
+            match rng.random_range(0..24_u8) {
+                0..8 if credits > 0 => {
+                    leased += 1;
+                    let job = v1::LeasedJob {
+                        id: jobs[rng.random_range(0..jobs.len())].to_string(),
+                        tenant: "default".into(),
+                        kind: ["stuck", "quick", "unknown"][rng.random_range(0..3_usize)].into(),
+                        fence: leased,
+                        slots: rng.random_range(1..=credits.min(2)),
+                        suspect: rng.random_bool(0.1),
+                        isolation: i32::from(rng.random_bool(0.05)),
+                        ..v1::LeasedJob::default()
+                    };
+                    credits -= job.slots;
+                    pool.arrive(pool.session, job, Instant::now());
+                }
+                8 => pool.stop(recent, StopReason::Cancel),
+                9 => pool.lose(recent),
+                10 => pool.give_up(recent, StopReason::Shutdown, None),
+                11 => pool.return_waiting(),
+                12 => pool.set_blocked(rng.random_bool(0.2)),
+                13 => pool.lose_leases(pool.session - 1),
+                14 => {
+                    // The stream breaks with a frame in flight.
+                    pool.take_frame();
+                    pool.session_opened(pool.session + 1);
+                    credits = 0;
+                }
+                15..19 => {
+                    tokio::task::yield_now().await;
+                    pool.take_finished();
+                }
+                _ => credits += exchange(&mut pool),
+            }
+            assert!(pool.busy <= 4 && credits <= 8, "seed {seed}");
+        }
+        pool.set_blocked(false);
+        pool.preempt_all();
+        while pool.running() > 0 {
+            finish_next(&mut pool).await;
+        }
+        while pool.has_data_to_send() {
+            credits += exchange(&mut pool);
+        }
+        let stats = pool.counters.snapshot();
+        let ended = stats.succeeded + stats.failed + stats.cancelled + stats.preempted + stats.leases_lost;
+        assert_eq!(
+            (ended, credits, pool.busy, stats.running),
+            (leased, 8, 0, 0),
+            "seed {seed}"
+        );
+        assert!(pool.attempts.is_empty() && pool.is_idle(), "seed {seed}");
+    }
 }

@@ -12,26 +12,32 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::pulse::Pulse;
+use super::transitions::session::Event;
 use crate::client::Client;
 use crate::connection::rpc::MESSAGE_MAX;
 use crate::error::{Attempt, is_from_cluster, local, no_response};
 
 /// A worker's open stream to one node, over which it receives jobs and reports their outcomes.
-pub(super) struct Session {
+pub(super) struct Stream {
     pub(super) address: String,
-    pub(super) ttl: Duration,
+    /// The time by which the worker must send its next frame.
+    pub(super) heartbeat_at: Instant,
+    /// True once the node has been asked to send no more jobs.
+    pub(super) quiet_sent: bool,
+    ttl: Duration,
     outgoing: mpsc::Sender<v1::WorkRequest>,
     incoming: Streaming<v1::WorkResponse>,
     pulse: Pulse,
 }
 
 /// An event on a worker's stream to its node.
-#[derive(Debug)]
-pub(super) enum SessionEvent {
+pub(super) enum StreamEvent {
+    Opened(Box<Stream>),
+    NotOpened(Box<OpenFailure>),
     /// The node sent a message with new jobs, acknowledgements or stop requests.
     Frame(v1::NodeFrame),
-    /// The session has closed. Its jobs may keep running until `leases_until` at the latest.
-    Over { leases_until: Instant },
+    /// The stream has ended or timed out, with this consequence for its session.
+    Ended(Event),
 }
 
 /// The reason why a worker could not open a session on the node at `address`.
@@ -42,7 +48,7 @@ pub(super) struct OpenFailure {
 
 /// Opens a worker session on the leader, or on another node if the leader is unknown or is being avoided. Every step
 /// has a timeout.
-pub(super) async fn open(client: Client, hello: v1::WorkerHello) -> Result<Session, OpenFailure> {
+pub(super) async fn open(client: Client, hello: v1::WorkerHello) -> Result<Stream, OpenFailure> {
     let members = client.members();
     let pick = members.pick();
     tokio::time::sleep(pick.wait).await;
@@ -94,13 +100,19 @@ pub(super) async fn open(client: Client, hello: v1::WorkerHello) -> Result<Sessi
     };
     let ttl = welcome.session_ttl.and_then(|ttl| ttl.try_into().ok()).unwrap_or(ttl);
     members.mark_responsive(&address);
-    Ok(Session {
+    Ok(Stream {
+        heartbeat_at: Instant::now() + heartbeat_interval(ttl),
+        quiet_sent: false,
         pulse: Pulse::new(members.clone(), address.clone(), channel, ttl, started),
         address,
         ttl,
         outgoing,
         incoming,
     })
+}
+
+fn heartbeat_interval(ttl: Duration) -> Duration {
+    ttl / 3
 }
 
 /// Makes `SESSION_CLOSED` retryable. If the handshake is slow, the cluster may close the session, because it lost the
@@ -113,10 +125,10 @@ fn retry_if_session_closed(attempt: Attempt) -> Attempt {
     }
 }
 
-impl Session {
+impl Stream {
     /// Waits for the node's next message or for the session to close. If `busy` is true, the worker holds leases, and
     /// the session is treated as closed once the node has been silent for the session's TTL. Cancel-safe.
-    pub(super) async fn next(&mut self, busy: bool) -> SessionEvent {
+    pub(super) async fn next(&mut self, busy: bool) -> StreamEvent {
         loop {
             tokio::select! {
                 biased;
@@ -124,31 +136,47 @@ impl Session {
                     Ok(Some(response)) => {
                         self.pulse.record_message();
                         if let Some(Response::Work(frame)) = response.frame {
-                            return SessionEvent::Frame(frame);
+                            return StreamEvent::Frame(frame);
                         }
                     }
-                    Ok(None) => return self.over(),
+                    Ok(None) => return StreamEvent::Ended(Event::Disconnect),
                     // The node itself reported that the session is closed, so its leases are no longer valid.
                     Err(status) if is_from_cluster(&status) => {
                         tracing::debug!(address = self.address, %status, "worker session closed by its node");
-                        return SessionEvent::Over { leases_until: Instant::now() };
+                        return StreamEvent::Ended(Event::Expire);
                     }
                     Err(status) => {
                         tracing::debug!(address = self.address, %status, "worker stream broken");
-                        return self.over();
+                        return StreamEvent::Ended(Event::Disconnect);
                     }
                 },
-                () = self.pulse.lost(), if busy => return self.over(),
+                () = self.pulse.lost(), if busy => return StreamEvent::Ended(Event::Expire),
             }
         }
     }
 
-    /// Returns the event for a stream that broke without a status from the node. The leases remain valid until the
-    /// session's TTL elapses.
-    fn over(&self) -> SessionEvent {
-        SessionEvent::Over {
-            leases_until: self.leases_until(),
+    pub(super) fn heartbeat_interval(&self) -> Duration {
+        heartbeat_interval(self.ttl)
+    }
+
+    pub(super) fn record_sent(&mut self, quiet: bool) {
+        self.heartbeat_at = Instant::now() + self.heartbeat_interval();
+        self.quiet_sent = quiet;
+    }
+
+    /// Sends a frame that asks for no jobs. Returns false if an earlier frame is still queued, which then serves as the
+    /// heartbeat.
+    pub(super) fn try_send_quiet(&mut self, bye: bool) -> bool {
+        let frame = v1::WorkerFrame {
+            quiet: true,
+            bye,
+            ..v1::WorkerFrame::default()
+        };
+        let is_sent = self.outgoing.try_send(work(frame)).is_ok();
+        if is_sent {
+            self.record_sent(true);
         }
+        is_sent
     }
 
     /// Returns the time at which the worker must assume that this session's leases have expired, unless the node shows

@@ -1,0 +1,241 @@
+//! Opens, replaces and closes a worker's sessions, and performs the effects of their transitions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, select_all};
+use muster_proto::v1;
+use tokio::time::Instant;
+
+use super::builder::Worker;
+use super::pool::Pool;
+use super::stats::{Counters, add};
+use super::stream::{self, OpenFailure, Stream, StreamEvent};
+use super::transitions::session::{Effect, Event, State};
+use crate::client::Client;
+use crate::error::{Attempt, Result, final_error};
+
+/// How long a worker that is shutting down waits for its final reports to be acknowledged, and how long a session waits
+/// for its `bye` message to reach the node.
+pub(super) const BYE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to avoid the node of a retiring session.
+const AVOID_NODE_FOR: Duration = Duration::from_secs(5);
+
+struct Session {
+    state: State,
+    handshake: Option<BoxFuture<'static, std::result::Result<Stream, OpenFailure>>>,
+    stream: Option<Stream>,
+    /// The time at which a closing or disconnected session expires. An open stream tracks its own deadline.
+    deadline: Option<Instant>,
+}
+
+impl Session {
+    async fn next(&mut self, number: u64, has_leases: bool) -> (u64, StreamEvent) {
+        let event = match (&mut self.handshake, &mut self.stream) {
+            (Some(handshake), _) => match handshake.await {
+                Ok(stream) => StreamEvent::Opened(Box::new(stream)),
+                Err(failure) => StreamEvent::NotOpened(Box::new(failure)),
+            },
+            (None, Some(stream)) => stream.next(has_leases).await,
+            (None, None) => std::future::pending().await,
+        };
+        (number, event)
+    }
+}
+
+pub(super) struct Sessions {
+    client: Client,
+    hello: v1::WorkerHello,
+    counters: Arc<Counters>,
+    by_number: BTreeMap<u64, Session>,
+    /// The serial number of the newest session, which is the only one that can be opening or active.
+    newest: u64,
+    has_connected: bool,
+    discover_at: Instant,
+}
+
+impl Sessions {
+    pub(super) fn new(worker: &Worker) -> Self {
+        Self {
+            client: worker.client.clone(),
+            hello: worker.hello.clone(),
+            counters: Arc::clone(&worker.counters),
+            by_number: BTreeMap::new(),
+            newest: 0,
+            has_connected: false,
+            discover_at: Instant::now(),
+        }
+    }
+
+    pub(super) fn newest(&self) -> u64 {
+        self.newest
+    }
+
+    pub(super) fn state(&self, number: u64) -> State {
+        self.by_number
+            .get(&number)
+            .map_or(State::Closed, |session| session.state)
+    }
+
+    fn stream(&mut self, number: u64) -> Option<&mut Stream> {
+        self.by_number.get_mut(&number)?.stream.as_mut()
+    }
+
+    /// Returns the stream of the active session, if there is one.
+    pub(super) fn active(&mut self) -> Option<&mut Stream> {
+        let is_active = self.state(self.newest) == State::Active;
+        self.stream(self.newest).filter(|_| is_active)
+    }
+
+    /// Returns the first time after `now` at which a session expires or needs a heartbeat.
+    pub(super) fn wakes_at(&self, now: Instant) -> Option<Instant> {
+        let due_at = |session: &Session| session.deadline.or_else(|| Some(session.stream.as_ref()?.heartbeat_at));
+        self.by_number.values().filter_map(due_at).filter(|at| *at > now).min()
+    }
+
+    /// Expires sessions, keeps retiring sessions alive while they have leases, and opens a session if one is needed.
+    pub(super) fn maintain(&mut self, now: Instant, pool: &mut Pool) {
+        let mut events = Vec::new();
+        for (&number, session) in &mut self.by_number {
+            if session.deadline.is_some_and(|deadline| deadline <= now) {
+                events.push((number, Event::Expire));
+            } else if let (State::Retiring, Some(stream)) = (session.state, &mut session.stream) {
+                let bye = !pool.has_leases_of(number);
+                if (bye || stream.heartbeat_at <= now) && stream.try_send_quiet(bye) && bye {
+                    session.deadline = Some(now + BYE_TIMEOUT);
+                    events.push((number, Event::Bye));
+                }
+            }
+        }
+        for (number, event) in events {
+            self.apply(number, event, pool);
+        }
+        if !matches!(self.state(self.newest), State::Opening | State::Active) {
+            self.open();
+        }
+        // An application that only runs a worker makes no other calls, so it discovers new nodes here.
+        if self.discover_at <= now
+            && let Some(stream) = self.active()
+        {
+            let interval = stream.heartbeat_interval();
+            self.discover_at = now + interval;
+            self.client.members().refresh_if_due();
+        }
+    }
+
+    fn open(&mut self) {
+        let handshake = stream::open(self.client.clone(), self.hello.clone());
+        let session = Session {
+            state: State::Opening,
+            handshake: Some(Box::pin(handshake)),
+            stream: None,
+            deadline: None,
+        };
+        self.newest += 1;
+        self.by_number.insert(self.newest, session);
+    }
+
+    /// Waits for an event on any session. [`Self::maintain`] must be called first, so that a session exists. Cancel-safe.
+    pub(super) async fn next(&mut self, has_leases: bool) -> (u64, StreamEvent) {
+        let mut events = Vec::new();
+        for (&number, session) in &mut self.by_number {
+            events.push(Box::pin(session.next(number, has_leases)));
+        }
+        select_all(events).await.0
+    }
+
+    pub(super) fn on_opened(&mut self, number: u64, stream: Stream, pool: &mut Pool) {
+        if std::mem::replace(&mut self.has_connected, true) {
+            add(&self.counters.reconnects);
+        }
+        tracing::info!(address = stream.address, "worker session opened");
+        self.discover_at = stream.heartbeat_at;
+        if let Some(session) = self.by_number.get_mut(&number) {
+            session.handshake = None;
+            session.stream = Some(stream);
+        }
+        self.apply(number, Event::Welcome, pool);
+    }
+
+    /// Handles a failed handshake. Returns an error if a retry cannot succeed.
+    pub(super) fn on_not_opened(&mut self, number: u64, failure: OpenFailure, pool: &mut Pool) -> Result<()> {
+        self.apply(number, Event::Disconnect, pool);
+        let members = self.client.members();
+        match failure.attempt {
+            Attempt::Rejected(reason) => Err(final_error(reason, false)),
+            Attempt::Retry(reason) | Attempt::Unanswered(reason) | Attempt::Foreign(reason) => {
+                members.failed(&failure.address, true, Duration::ZERO, &reason);
+                if !self.has_connected && members.are_all_foreign() {
+                    return Err(final_error(reason, false));
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Handles the end of a stream, whose consequence for the session is `event`.
+    pub(super) fn on_ended(&mut self, number: u64, event: Event, pool: &mut Pool) {
+        let is_newest = number == self.newest;
+        let address = self.active().filter(|_| is_newest).map(|stream| stream.address.clone());
+        self.apply(number, event, pool);
+        if let Some(address) = address {
+            let deadline = self.by_number.get(&number).and_then(|session| session.deadline);
+            let leases_for = deadline.map_or(Duration::ZERO, |at| at.saturating_duration_since(Instant::now()));
+            tracing::warn!(
+                address,
+                running = pool.running(),
+                ?leases_for,
+                "worker session closed; reconnecting"
+            );
+            self.client.members().disconnect(&address);
+        }
+    }
+
+    /// Replaces the session, if it is the active one, while its stream stays open.
+    pub(super) fn retire(&mut self, number: u64, cause: &str, pool: &mut Pool) {
+        if number == self.newest
+            && let Some(stream) = self.active()
+        {
+            tracing::info!(
+                address = stream.address,
+                running = pool.running(),
+                "{cause}; moving to another node"
+            );
+            stream.heartbeat_at = Instant::now();
+        }
+        self.apply(number, Event::Retire, pool);
+    }
+
+    /// Waits, with a timeout, for the node to receive the active session's `bye` message and close the stream.
+    pub(super) async fn close(&mut self, pool: &mut Pool) {
+        self.apply(self.newest, Event::Bye, pool);
+        if let Some(stream) = self.stream(self.newest) {
+            let ending = async { while let StreamEvent::Frame(_) = stream.next(false).await {} };
+            let _timed_out = tokio::time::timeout(BYE_TIMEOUT, ending).await;
+        }
+    }
+
+    fn apply(&mut self, number: u64, event: Event, pool: &mut Pool) {
+        let Some(session) = self.by_number.get_mut(&number) else {
+            return;
+        };
+        let (next, effects) = session.state.handle(event);
+        session.state = next;
+        for effect in effects {
+            match effect {
+                Effect::Resend => pool.session_opened(number),
+                Effect::AvoidNode => {
+                    if let Some(stream) = &session.stream {
+                        self.client.members().avoid(&stream.address, AVOID_NODE_FOR);
+                    }
+                }
+                Effect::CloseStream => session.deadline = session.stream.take().map(|stream| stream.leases_until()),
+                Effect::LoseLeases => pool.lose_leases(number),
+            }
+        }
+        if next == State::Closed {
+            self.by_number.remove(&number);
+        }
+    }
+}
