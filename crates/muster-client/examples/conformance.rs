@@ -150,6 +150,7 @@ async fn work(client: Client) -> Result<(), Box<dyn Error>> {
     }
     let worker = builder
         .stuck_after(Duration::from_secs(setting("CONFORMANCE_GRACE")?.into()))
+        .reconnect_grace(Duration::from_secs(setting("CONFORMANCE_RECONNECT_GRACE")?.into()))
         .concurrency(setting("CONFORMANCE_SLOTS")?)
         .prefetch(setting("CONFORMANCE_PREFETCH")?)
         .drain(Duration::from_secs(setting("CONFORMANCE_DRAIN")?.into()))

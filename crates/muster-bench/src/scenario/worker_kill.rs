@@ -30,23 +30,30 @@ type Held = Arc<Mutex<HashSet<JobId>>>;
 
 pub(crate) async fn run(bench: &mut Bench) -> Result<Vec<Operation>> {
     let mut recovery = Operation::new("worker killed: until all 64 jobs that it ran run elsewhere", "s");
+    let mut without_grace = Operation::new(
+        "worker killed with a reconnect grace of 0: until its 64 jobs run elsewhere",
+        "s",
+    );
     let mut failed = Operation::new("worker killed: calls of producers that failed", "");
-    let bar = bar("killing workers", u64::from(KILLS));
+    let bar = bar("killing workers", u64::from(2 * KILLS));
     for _ in 0..KILLS {
-        let (time, errors) = kill_once(bench).await?;
-        recovery.values.push(time.as_secs_f64());
-        failed.values.push(errors as f64);
-        bar.inc(1);
+        for (grace, operation) in [(None, &mut recovery), (Some(Duration::ZERO), &mut without_grace)] {
+            let (time, errors) = kill_once(bench, grace).await?;
+            operation.values.push(time.as_secs_f64());
+            failed.values.push(errors as f64);
+            bar.inc(1);
+        }
     }
     bar.finish_and_clear();
-    Ok(vec![recovery, failed])
+    Ok(vec![recovery, failed, without_grace])
 }
 
-async fn kill_once(bench: &mut Bench) -> Result<(Duration, u64)> {
+/// Kills a worker that has the given reconnect grace period, or the default one.
+async fn kill_once(bench: &mut Bench, grace: Option<Duration>) -> Result<(Duration, u64)> {
     let queue = bench.queue();
     let held = Held::default();
     let awaiting_restart = Arc::clone(&held);
-    let victim = Victim::start(bench, &queue, Arc::clone(&held)).await?;
+    let victim = Victim::start(bench, &queue, grace, Arc::clone(&held)).await?;
     let budget = Bench::budget_of(u64::MAX);
     let load = {
         let (client, target, budget) = (bench.client.clone(), Target::own(&queue), Arc::clone(&budget));
@@ -103,13 +110,17 @@ async fn until(what: &str, reached: impl Fn() -> bool) -> Result<()> {
 struct Victim(Option<Runtime>);
 
 impl Victim {
-    async fn start(bench: &Bench, queue: &str, held: Held) -> Result<Self> {
+    async fn start(bench: &Bench, queue: &str, grace: Option<Duration>, held: Held) -> Result<Self> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.context("starting a runtime for the victim")?;
         let client = runtime.spawn(bench.client_builder.clone().connect());
         let victim = Self(Some(runtime));
         let client = client.await.context("joining the victim")??;
-        let worker = Worker::builder(&client)
+        let mut builder = Worker::builder(&client);
+        if let Some(grace) = grace {
+            builder = builder.reconnect_grace(grace);
+        }
+        let worker = builder
             .name("muster-bench-victim")
             .queue(queue)
             .concurrency(HELD)

@@ -59,6 +59,7 @@ pub struct Worker {
     pub(super) state: Arc<State>,
     pub(super) concurrency: u32,
     pub(super) prefetch: u32,
+    pub(super) reconnect_grace: Duration,
     pub(super) drain: Duration,
     pub(super) stop_grace: Duration,
     pub(super) stuck_after: Duration,
@@ -99,6 +100,7 @@ impl Worker {
             concurrency: 16,
             prefetch: 0,
             ttl: Duration::from_secs(10),
+            reconnect_grace: Duration::from_secs(5),
             drain: DRAIN,
             stop_grace: STOP_GRACE,
             stuck_after: STUCK_AFTER,
@@ -144,6 +146,7 @@ pub struct WorkerBuilder {
     concurrency: u32,
     prefetch: u32,
     ttl: Duration,
+    reconnect_grace: Duration,
     drain: Duration,
     stop_grace: Duration,
     stuck_after: Duration,
@@ -208,6 +211,16 @@ impl WorkerBuilder {
     /// second to 10 minutes. Defaults to 10 seconds.
     pub fn session_ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
+        self
+    }
+
+    /// Sets how long the worker keeps its jobs after its connection breaks, from 0 to 10 minutes. Defaults to 5 seconds. A
+    /// value above the [session TTL](Self::session_ttl) is treated as the TTL.
+    ///
+    /// If the worker reconnects to any node within this time, its jobs continue. The jobs of a killed worker wait just as
+    /// long before they run again. With 0, or below feature level 6, the jobs are reassigned when the connection breaks.
+    pub fn reconnect_grace(mut self, grace: Duration) -> Self {
+        self.reconnect_grace = grace;
         self
     }
 
@@ -445,6 +458,12 @@ impl WorkerBuilder {
         if !(Duration::from_secs(1)..=Duration::from_mins(10)).contains(&self.ttl) {
             return invalid("session_ttl", format!("must be 1 s to 10 min, got {:?}", self.ttl));
         }
+        if self.reconnect_grace > Duration::from_mins(10) {
+            return invalid(
+                "reconnect_grace",
+                format!("must be 0 to 10 min, got {:?}", self.reconnect_grace),
+            );
+        }
         if self.handlers.is_empty() {
             return invalid("handler", "a worker needs at least one handler".to_owned());
         }
@@ -473,7 +492,7 @@ impl WorkerBuilder {
             slots: self.concurrency,
             message_bytes_max: MESSAGE_MAX as u32,
             confirms_starts: true,
-            reconnect_grace: None,
+            reconnect_grace: Some(duration_to_proto("reconnect_grace", self.reconnect_grace)?),
             resume: None,
         };
         Ok(Worker {
@@ -483,6 +502,7 @@ impl WorkerBuilder {
             state: Arc::new(self.state),
             concurrency: self.concurrency,
             prefetch: self.prefetch,
+            reconnect_grace: self.reconnect_grace,
             drain: self.drain,
             stop_grace: self.stop_grace,
             stuck_after: self.stuck_after,

@@ -73,6 +73,8 @@ struct Inner {
     checkpoint: Bytes,
     /// The state that the handler last saved for the next attempt. It is sent again if the worker opens a new session.
     saved_checkpoint: Mutex<Option<Bytes>>,
+    /// The latest progress, which is also sent again.
+    saved_progress: Mutex<Option<v1::Progress>>,
     heartbeat_timeout: Option<Duration>,
     steps: Steps,
     parents: Vec<ParentResult>,
@@ -138,6 +140,7 @@ impl Context {
                 lines: Lines::default(),
                 checkpoint: job.checkpoint,
                 saved_checkpoint: Mutex::default(),
+                saved_progress: Mutex::default(),
                 heartbeat_timeout,
                 steps: Steps::new(client, job.steps, job.timeline),
                 parents,
@@ -373,6 +376,7 @@ impl Context {
             message: message.into(),
             at: None,
         };
+        *self.inner.saved_progress.lock() = Some(progress.clone());
         self.inner.notes.report_progress(self.fence(), progress);
     }
 
@@ -413,11 +417,17 @@ impl Context {
         self.inner.lines.take()
     }
 
-    /// Queues the attempt's log lines and saved checkpoint for sending again, because a broken stream may have lost
+    /// Queues the attempt's log lines, progress and checkpoint for sending again, because a broken stream may have lost
     /// them.
     pub(super) fn resend_notes(&self) {
         if self.inner.lines.mark_unsent() {
             self.queue_log_lines();
+        }
+        let progress = &self.inner.saved_progress;
+        if progress.lock().is_some() {
+            self.inner
+                .notes
+                .update(self.fence(), |note| note.progress.clone_from(&progress.lock()));
         }
         let saved = &self.inner.saved_checkpoint;
         if saved.lock().is_some() {

@@ -3,10 +3,9 @@
 //! A worker holds one stream to one node. The node sends jobs while the worker has free slots, and the worker reports
 //! their outcomes. Attempts that finish while a frame is being sent are reported in the next frame.
 //!
-//! If the stream breaks, the worker connects to another node. Running attempts continue, because their leases may
-//! remain valid until the session's TTL has elapsed. At that point, they are stopped whether or not the worker has
-//! reconnected. Unacknowledged reports are resent on the new stream. The cluster checks each report against its lease,
-//! so a late report has no effect.
+//! If the stream breaks, the worker opens a new session and asks the cluster to move its leases there. Running attempts
+//! continue meanwhile, and are stopped if their session expires first. Unacknowledged reports are resent on the new
+//! stream. The cluster checks each report against its lease, so a late report has no effect.
 //!
 //! A worker never runs two attempts of a job at once: a new lease stops the previous attempt and waits for it to
 //! finish.
@@ -14,8 +13,8 @@
 //! The main loop runs on its own thread, and handlers run on the caller's runtime. The loop can therefore keep the session
 //! alive and hand jobs back while handlers block that runtime.
 //!
-//! A node that is being drained asks its workers to move. The worker then takes new jobs through a session on another
-//! node, and closes the old session only after that session's jobs have finished.
+//! A worker also leaves a node that is drained or silent. It keeps the old session open until that session's leases have
+//! moved or ended.
 
 mod attempt;
 mod builder;

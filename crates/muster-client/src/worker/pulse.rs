@@ -13,6 +13,12 @@ use tonic::transport::Channel;
 
 use crate::connection::members::Members;
 
+/// How long a node has shown no sign of life.
+pub(super) enum Silence {
+    HalfTtl,
+    WholeTtl,
+}
+
 pub(super) struct Pulse {
     members: Arc<Members>,
     address: String,
@@ -22,6 +28,8 @@ pub(super) struct Pulse {
     alive_at: Instant,
     /// When the worker last sent a status request to check that the session's node is alive.
     probed_at: Instant,
+    /// If the worker wants to be notified of [`Silence::HalfTtl`], the earliest time from which that silence counts.
+    warn_from: Option<Instant>,
     probe: Option<BoxFuture<'static, bool>>,
 }
 
@@ -32,6 +40,7 @@ impl Pulse {
         channel: Channel,
         ttl: Duration,
         alive_at: Instant,
+        warns: bool,
     ) -> Self {
         Self {
             members,
@@ -40,6 +49,7 @@ impl Pulse {
             ttl,
             alive_at,
             probed_at: alive_at,
+            warn_from: warns.then(Instant::now),
             probe: None,
         }
     }
@@ -56,12 +66,15 @@ impl Pulse {
         self.alive_at + self.ttl
     }
 
-    /// Periodically checks that the session's node is alive, and completes once it has been silent for so long that the
-    /// leases have expired, although the stream is still open. Cancel-safe.
-    pub(super) async fn lost(&mut self) {
+    /// Periodically checks that the session's node is alive, and completes once it has been silent for too long, although
+    /// the stream is still open. Cancel-safe.
+    pub(super) async fn silence(&mut self) -> Silence {
         loop {
             let until = self.leases_until();
             let probe_at = self.alive_at.max(self.probed_at) + self.ttl / 3;
+            let warn_at = self
+                .warn_from
+                .map_or(until, |from| from.max(self.alive_at) + self.ttl / 2);
             tokio::select! {
                 biased;
                 alive = probe_result(&mut self.probe) => {
@@ -70,7 +83,11 @@ impl Pulse {
                         self.alive_at = self.alive_at.max(self.probed_at);
                     }
                 }
-                () = tokio::time::sleep_until(until) => return,
+                () = tokio::time::sleep_until(until) => return Silence::WholeTtl,
+                () = tokio::time::sleep_until(warn_at), if self.warn_from.is_some() => {
+                    self.warn_from = None;
+                    return Silence::HalfTtl;
+                }
                 () = tokio::time::sleep_until(probe_at), if self.probe.is_none() => {
                     self.probed_at = Instant::now();
                     let probe = probe_node(Arc::clone(&self.members), self.address.clone(), self.channel.clone());

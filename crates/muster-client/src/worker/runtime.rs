@@ -17,7 +17,7 @@ use super::pool::Pool;
 use super::sessions::{BYE_TIMEOUT, Sessions};
 use super::stats::WorkerStats;
 use super::stream::{StreamEvent, work};
-use super::transitions::session::{Event, State};
+use super::transitions::session::State;
 use super::watchdog::Watchdog;
 use super::{signal, thread};
 use crate::duration::after;
@@ -61,7 +61,7 @@ impl Worker {
     /// The worker reconnects indefinitely, to another node if necessary. It fails only if the cluster rejects it, for
     /// example because its tenant does not exist, or if none of the client's addresses is a Muster node. Dropping the
     /// future closes the connection and aborts the attempts; the node then closes the session and reassigns its jobs
-    /// immediately.
+    /// after the [reconnect grace period](super::WorkerBuilder::reconnect_grace).
     ///
     /// A [blocking handler](super::WorkerBuilder::blocking_handler) cannot be interrupted. Its job is handed back on
     /// time, but the runtime waits for its thread when `main` returns. If such handlers outlive their leases, the
@@ -184,12 +184,15 @@ impl MainLoop {
             StreamEvent::Opened(stream) => self.sessions.on_opened(session, *stream, &mut self.pool),
             StreamEvent::NotOpened(failure) => self.sessions.on_not_opened(session, *failure, &mut self.pool)?,
             StreamEvent::Frame(frame) => self.on_frame(session, frame),
+            StreamEvent::Silent => self
+                .sessions
+                .retire(session, "the node does not respond", &mut self.pool),
             StreamEvent::Ended(event) => self.sessions.on_ended(session, event, &mut self.pool),
         }
         Ok(())
     }
 
-    fn on_frame(&mut self, session: u64, frame: v1::NodeFrame) {
+    fn on_frame(&mut self, session: u64, mut frame: v1::NodeFrame) {
         let state = self.sessions.state(session);
         if state == State::Closing {
             return;
@@ -201,10 +204,15 @@ impl MainLoop {
             );
             self.worker.drained.cancel();
         }
+        let is_resumable = self.sessions.is_resumable(session);
+        if is_resumable && state == State::Retiring {
+            // The next session's hello may not list these jobs.
+            self.pool.decline(session, std::mem::take(&mut frame.jobs));
+        }
         let go_elsewhere = frame.go_elsewhere;
         self.pool.on_frame(session, frame);
-        // A worker that is already shutting down does not need to move to another node.
-        if go_elsewhere && matches!(self.phase, Phase::Working) {
+        // A worker that is already shutting down moves only to keep its leases.
+        if go_elsewhere && (matches!(self.phase, Phase::Working) || (is_resumable && !self.pool.is_idle())) {
             self.sessions
                 .retire(session, "the node is being drained", &mut self.pool);
         }
@@ -229,8 +237,8 @@ impl MainLoop {
             return false;
         };
         let Some(permit) = permit else {
-            self.sessions
-                .on_ended(self.sessions.newest(), Event::Disconnect, &mut self.pool);
+            let event = stream.end_event();
+            self.sessions.on_ended(self.sessions.newest(), event, &mut self.pool);
             return false;
         };
         let mut frame = v1::WorkerFrame {
@@ -238,7 +246,7 @@ impl MainLoop {
             bye,
             ..self.pool.take_frame()
         };
-        if self.worker.drained.is_cancelled() {
+        if self.worker.drained.is_cancelled() || (quiet && stream.is_resumable()) {
             // Withhold credits, or a new session could be assigned jobs before it is marked as quiet.
             frame.credits = 0;
         }

@@ -14,6 +14,7 @@ use super::stats::{Counters, add};
 use super::stream::{self, OpenFailure, Stream, StreamEvent};
 use super::transitions::session::{Effect, Event, State};
 use crate::client::Client;
+use crate::connection::members::jittered;
 use crate::error::{Attempt, Result, final_error};
 
 /// How long a worker that is shutting down waits for its final reports to be acknowledged, and how long a session waits
@@ -21,6 +22,11 @@ use crate::error::{Attempt, Result, final_error};
 pub(super) const BYE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to avoid the node of a retiring session.
 const AVOID_NODE_FOR: Duration = Duration::from_secs(5);
+/// A worker with a resume token reconnects immediately, and then waits this much longer before each retry.
+const RETRY_STEP: Duration = Duration::from_millis(50);
+const RETRY_DELAY_MAX: Duration = Duration::from_millis(250);
+/// A session that ends sooner than this does not reset the retry delay.
+const STABLE_AFTER: Duration = Duration::from_secs(1);
 
 struct Session {
     state: State,
@@ -46,7 +52,12 @@ impl Session {
 
 pub(super) struct Sessions {
     client: Client,
+    /// The latest hello. Its `resume` is set once the worker has a token.
     hello: v1::WorkerHello,
+    reconnect_grace: Duration,
+    retry_delay: Duration,
+    /// When the newest session was welcomed, if it was.
+    welcomed_at: Option<Instant>,
     counters: Arc<Counters>,
     by_number: BTreeMap<u64, Session>,
     /// The serial number of the newest session, which is the only one that can be opening or active.
@@ -60,6 +71,9 @@ impl Sessions {
         Self {
             client: worker.client.clone(),
             hello: worker.hello.clone(),
+            reconnect_grace: worker.reconnect_grace,
+            retry_delay: Duration::ZERO,
+            welcomed_at: None,
             counters: Arc::clone(&worker.counters),
             by_number: BTreeMap::new(),
             newest: 0,
@@ -80,6 +94,13 @@ impl Sessions {
 
     fn stream(&mut self, number: u64) -> Option<&mut Stream> {
         self.by_number.get_mut(&number)?.stream.as_mut()
+    }
+
+    pub(super) fn is_resumable(&self, number: u64) -> bool {
+        let session = self.by_number.get(&number);
+        session
+            .and_then(|session| session.stream.as_ref())
+            .is_some_and(Stream::is_resumable)
     }
 
     /// Returns the stream of the active session, if there is one.
@@ -112,7 +133,7 @@ impl Sessions {
             self.apply(number, event, pool);
         }
         if !matches!(self.state(self.newest), State::Opening | State::Active) {
-            self.open();
+            self.open(pool);
         }
         // An application that only runs a worker makes no other calls, so it discovers new nodes here.
         if self.discover_at <= now
@@ -124,8 +145,18 @@ impl Sessions {
         }
     }
 
-    fn open(&mut self) {
-        let handshake = stream::open(self.client.clone(), self.hello.clone());
+    fn open(&mut self, pool: &Pool) {
+        if self.welcomed_at.take().is_some_and(|at| at.elapsed() >= STABLE_AFTER) {
+            self.retry_delay = Duration::ZERO;
+        }
+        let mut delay = None;
+        if let Some(resume) = &mut self.hello.resume {
+            resume.sequence = resume.sequence.saturating_add(1);
+            resume.leases = pool.held_leases();
+            delay = Some(jittered(self.retry_delay));
+            self.retry_delay = (self.retry_delay + RETRY_STEP).min(RETRY_DELAY_MAX);
+        }
+        let handshake = stream::open(self.client.clone(), self.hello.clone(), delay);
         let session = Session {
             state: State::Opening,
             handshake: Some(Box::pin(handshake)),
@@ -149,13 +180,34 @@ impl Sessions {
         if std::mem::replace(&mut self.has_connected, true) {
             add(&self.counters.reconnects);
         }
-        tracing::info!(address = stream.address, "worker session opened");
+        let resumed = stream.welcome.resumed;
+        tracing::info!(address = stream.address, resumed, "worker session opened");
+        if stream.is_resumable() {
+            self.hello
+                .resume
+                .get_or_insert_default()
+                .token
+                .clone_from(&stream.welcome.resume_token);
+        }
+        self.welcomed_at = Some(Instant::now());
         self.discover_at = stream.heartbeat_at;
         if let Some(session) = self.by_number.get_mut(&number) {
             session.handshake = None;
             session.stream = Some(stream);
         }
         self.apply(number, Event::Welcome, pool);
+        if resumed && let Some(resume) = &mut self.hello.resume {
+            pool.release_given_up(std::mem::take(&mut resume.leases));
+            let earlier: Vec<u64> = self
+                .by_number
+                .keys()
+                .copied()
+                .filter(|earlier| *earlier < number)
+                .collect();
+            for session in earlier {
+                self.apply(session, Event::Supersede, pool);
+            }
+        }
     }
 
     /// Handles a failed handshake. Returns an error if a retry cannot succeed.
@@ -222,16 +274,26 @@ impl Sessions {
         };
         let (next, effects) = session.state.handle(event);
         session.state = next;
+        let ttl = session.stream.as_ref().map_or(Duration::ZERO, |stream| stream.ttl);
         for effect in effects {
             match effect {
                 Effect::Resend => pool.session_opened(number),
                 Effect::AvoidNode => {
                     if let Some(stream) = &session.stream {
+                        // The connection may be dead, and a new one may reach another node behind the same address.
+                        if stream.is_resumable() {
+                            self.client.members().disconnect(&stream.address);
+                        }
                         self.client.members().avoid(&stream.address, AVOID_NODE_FOR);
                     }
                 }
                 Effect::CloseStream => session.deadline = session.stream.take().map(|stream| stream.leases_until()),
                 Effect::LoseLeases => pool.lose_leases(number),
+                Effect::StartGrace => {
+                    let grace_end = Instant::now() + self.reconnect_grace.min(ttl);
+                    session.deadline = session.deadline.max(Some(grace_end));
+                }
+                Effect::MoveLeases => pool.move_leases(number),
             }
         }
         if next == State::Closed {

@@ -11,11 +11,14 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::pulse::Pulse;
+use super::pulse::{Pulse, Silence};
 use super::transitions::session::Event;
 use crate::client::Client;
 use crate::connection::rpc::MESSAGE_MAX;
 use crate::error::{Attempt, is_from_cluster, local, no_response};
+
+/// The longest interval between two frames, which keeps proxies from closing a quiet stream.
+const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(15);
 
 /// A worker's open stream to one node, over which it receives jobs and reports their outcomes.
 pub(super) struct Stream {
@@ -24,7 +27,8 @@ pub(super) struct Stream {
     pub(super) heartbeat_at: Instant,
     /// True once the node has been asked to send no more jobs.
     pub(super) quiet_sent: bool,
-    ttl: Duration,
+    pub(super) welcome: v1::WorkerWelcome,
+    pub(super) ttl: Duration,
     outgoing: mpsc::Sender<v1::WorkRequest>,
     incoming: Streaming<v1::WorkResponse>,
     pulse: Pulse,
@@ -36,6 +40,8 @@ pub(super) enum StreamEvent {
     NotOpened(Box<OpenFailure>),
     /// The node sent a message with new jobs, acknowledgements or stop requests.
     Frame(v1::NodeFrame),
+    /// A resumable session with leases has shown no sign of life for half of its TTL.
+    Silent,
     /// The stream has ended or timed out, with this consequence for its session.
     Ended(Event),
 }
@@ -47,11 +53,15 @@ pub(super) struct OpenFailure {
 }
 
 /// Opens a worker session on the leader, or on another node if the leader is unknown or is being avoided. Every step
-/// has a timeout.
-pub(super) async fn open(client: Client, hello: v1::WorkerHello) -> Result<Stream, OpenFailure> {
+/// has a timeout. `delay` replaces the client's backoff.
+pub(super) async fn open(
+    client: Client,
+    hello: v1::WorkerHello,
+    delay: Option<Duration>,
+) -> Result<Stream, OpenFailure> {
     let members = client.members();
     let pick = members.pick();
-    tokio::time::sleep(pick.wait).await;
+    tokio::time::sleep(delay.unwrap_or(pick.wait)).await;
     let first = pick.address;
     if let Err(reason) = members.refresh(&first).await {
         return Err(OpenFailure {
@@ -100,10 +110,12 @@ pub(super) async fn open(client: Client, hello: v1::WorkerHello) -> Result<Strea
     };
     let ttl = welcome.session_ttl.and_then(|ttl| ttl.try_into().ok()).unwrap_or(ttl);
     members.mark_responsive(&address);
+    let is_resumable = !welcome.resume_token.is_empty();
     Ok(Stream {
         heartbeat_at: Instant::now() + heartbeat_interval(ttl),
         quiet_sent: false,
-        pulse: Pulse::new(members.clone(), address.clone(), channel, ttl, started),
+        pulse: Pulse::new(members.clone(), address.clone(), channel, ttl, started, is_resumable),
+        welcome,
         address,
         ttl,
         outgoing,
@@ -112,7 +124,7 @@ pub(super) async fn open(client: Client, hello: v1::WorkerHello) -> Result<Strea
 }
 
 fn heartbeat_interval(ttl: Duration) -> Duration {
-    ttl / 3
+    (ttl / 3).min(HEARTBEAT_INTERVAL_MAX)
 }
 
 /// Makes `SESSION_CLOSED` retryable. If the handshake is slow, the cluster may close the session, because it lost the
@@ -139,19 +151,35 @@ impl Stream {
                             return StreamEvent::Frame(frame);
                         }
                     }
-                    Ok(None) => return StreamEvent::Ended(Event::Disconnect),
+                    Ok(None) => return StreamEvent::Ended(self.end_event()),
                     // The node itself reported that the session is closed, so its leases are no longer valid.
-                    Err(status) if is_from_cluster(&status) => {
+                    Err(status) if is_from_cluster(&status) && !self.is_resumable() => {
                         tracing::debug!(address = self.address, %status, "worker session closed by its node");
                         return StreamEvent::Ended(Event::Expire);
                     }
                     Err(status) => {
                         tracing::debug!(address = self.address, %status, "worker stream broken");
-                        return StreamEvent::Ended(Event::Disconnect);
+                        return StreamEvent::Ended(self.end_event());
                     }
                 },
-                () = self.pulse.lost(), if busy => return StreamEvent::Ended(Event::Expire),
+                silence = self.pulse.silence(), if busy => return match silence {
+                    Silence::HalfTtl => StreamEvent::Silent,
+                    Silence::WholeTtl => StreamEvent::Ended(Event::Expire),
+                },
             }
+        }
+    }
+
+    pub(super) fn is_resumable(&self) -> bool {
+        !self.welcome.resume_token.is_empty()
+    }
+
+    /// Returns the event that the end of this stream causes in its session.
+    pub(super) fn end_event(&self) -> Event {
+        if self.is_resumable() {
+            Event::Interrupt
+        } else {
+            Event::Disconnect
         }
     }
 

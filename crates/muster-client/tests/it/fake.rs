@@ -35,6 +35,8 @@ pub enum Act {
     Intercept(Code),
 }
 
+pub const RESUME_TOKEN: &[u8] = b"token";
+
 type Script = Arc<dyn Fn(usize) -> Act + Send + Sync>;
 type Frames<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -48,6 +50,8 @@ pub struct Cluster {
     pub requests: Arc<Mutex<Vec<String>>>,
     /// If set, the fake nodes never respond to requests for the cluster's status.
     pub mute: Arc<AtomicBool>,
+    /// If set, the fake nodes issue resume tokens and accept every resumption.
+    pub resumes: bool,
     /// The API key that every call and stream must present. If empty, no key is required.
     pub key: Arc<Mutex<String>>,
 }
@@ -740,7 +744,12 @@ impl WorkerService for Service {
             session_id: "s".into(),
             node_id: 1,
             session_ttl,
-            ..v1::WorkerWelcome::default()
+            resume_token: if self.cluster.resumes {
+                RESUME_TOKEN.into()
+            } else {
+                Default::default()
+            },
+            resumed: hello.resume.is_some(),
         };
         let welcome = v1::WorkResponse {
             frame: Some(v1::work_response::Frame::Welcome(welcome)),

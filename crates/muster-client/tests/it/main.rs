@@ -10,6 +10,7 @@ mod lines;
 mod logs;
 mod producer;
 mod release_0_2;
+mod resumption;
 mod runtimes;
 mod secrets;
 mod testing;

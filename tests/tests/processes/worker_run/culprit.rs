@@ -28,7 +28,10 @@ async fn only_the_job_that_kills_the_worker_dies() {
     let culprit = enqueue(&client, "culprit", Enqueue::new()).await;
     let healthy = futures::future::join_all((0..100).map(|_| enqueue(&client, "healthy", Enqueue::new()))).await;
 
-    let line = format!("worker run script --concurrency 4 -- sh {}", script.display());
+    let line = format!(
+        "worker run script --concurrency 4 --reconnect-grace 0s -- sh {}",
+        script.display()
+    );
     let restart = async {
         loop {
             let killed = cluster.muster(&line).await;

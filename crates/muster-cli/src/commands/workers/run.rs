@@ -60,6 +60,9 @@ pub struct RunArgs {
     /// Time between SIGTERM and SIGKILL when the worker stops a command [default: 5s for a cancelled job, 2s at shutdown]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     kill_after: Option<Duration>,
+    /// How long the worker keeps its jobs after its connection breaks, in effect at most 10s; the jobs of a killed worker wait as long
+    #[arg(long, default_value = "5s", value_parser = parse::duration, value_name = "DURATION")]
+    reconnect_grace: Duration,
     /// Serve the health checks /live and /ready over HTTP on this address
     #[arg(long, value_name = "HOST:PORT")]
     health_address: Option<String>,
@@ -93,6 +96,7 @@ pub(super) async fn run(run: &Run, args: RunArgs) -> Result<(), Failure> {
     let mut builder = Worker::builder(&run.client)
         .concurrency(args.concurrency)
         .drain(args.drain)
+        .reconnect_grace(args.reconnect_grace)
         .stop_grace(command.kill_after_shutdown.saturating_add(KILL_TIME))
         .raw_handler(args.kind, move |payload, context| {
             Arc::clone(&handler).run(payload, context)

@@ -3,6 +3,7 @@
 mod admission;
 mod effects;
 mod recovery;
+mod resumption;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -345,7 +346,8 @@ impl Pool {
         else {
             return;
         };
-        if ack.result() == v1::report_ack::Result::LeaseLost {
+        // A resumption may already have handed back a job that the worker reports as preempted.
+        if ack.result() == v1::report_ack::Result::LeaseLost && !matches!(report.outcome, Some(Outcome::Preempted(_))) {
             add(&self.counters.leases_lost);
             journal::too_late(context);
             return;

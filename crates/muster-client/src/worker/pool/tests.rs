@@ -229,7 +229,13 @@ async fn random_events_end_each_lease_once_and_leak_no_slot() {
                 14 => {
                     // The stream breaks with a frame in flight.
                     pool.take_frame();
+                    let listed = pool.held_leases();
+                    pool.lose(recent);
                     pool.session_opened(pool.session + 1);
+                    if rng.random_bool(0.5) {
+                        pool.move_leases(pool.session - 1);
+                        pool.release_given_up(listed);
+                    }
                     credits = 0;
                 }
                 15..19 => {

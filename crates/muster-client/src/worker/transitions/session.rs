@@ -21,6 +21,10 @@ pub(in crate::worker) enum Event {
     Bye,
     Disconnect,
     Expire,
+    /// A stream with a resume token ended.
+    Interrupt,
+    /// A later session has taken over the leases.
+    Supersede,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +33,8 @@ pub(in crate::worker) enum Effect {
     AvoidNode,
     CloseStream,
     LoseLeases,
+    StartGrace,
+    MoveLeases,
 }
 
 impl State {
@@ -37,12 +43,17 @@ impl State {
         let is_open = matches!(self, Self::Active | Self::Retiring | Self::Closing);
         match (self, event) {
             (Self::Opening, Event::Welcome) => (Self::Active, &[Effect::Resend]),
-            (Self::Opening, Event::Disconnect | Event::Expire) => (Self::Closed, &[Effect::CloseStream]),
+            (Self::Opening, Event::Disconnect | Event::Expire | Event::Interrupt) => {
+                (Self::Closed, &[Effect::CloseStream])
+            }
             (Self::Active, Event::Retire) => (Self::Retiring, &[Effect::AvoidNode]),
             (Self::Active | Self::Retiring, Event::Bye) => (Self::Closing, &[]),
             (_, Event::Disconnect) if is_open => (Self::Disconnected, &[Effect::CloseStream]),
             (_, Event::Expire) if is_open => (Self::Closed, &[Effect::CloseStream, Effect::LoseLeases]),
             (Self::Disconnected, Event::Expire) => (Self::Closed, &[Effect::LoseLeases]),
+            (_, Event::Interrupt) if is_open => (Self::Disconnected, &[Effect::CloseStream, Effect::StartGrace]),
+            (_, Event::Supersede) if is_open => (Self::Closed, &[Effect::CloseStream, Effect::MoveLeases]),
+            (Self::Disconnected, Event::Supersede) => (Self::Closed, &[Effect::MoveLeases]),
             _ => (self, &[]),
         }
     }

@@ -49,10 +49,10 @@ fn attempts_follow_the_shared_table() {
 
 #[test]
 fn sessions_follow_the_shared_table() {
-    use super::session::Event::{Bye, Disconnect, Expire, Retire, Welcome};
+    use super::session::Event::{Bye, Disconnect, Expire, Interrupt, Retire, Supersede, Welcome};
     use super::session::State::{self, Active, Closed, Closing, Disconnected, Opening, Retiring};
 
     let states = [Opening, Active, Retiring, Closing, Disconnected, Closed];
-    let events = [Welcome, Retire, Bye, Disconnect, Expire];
-    check(&["session"], &states, &events, State::handle);
+    let events = [Welcome, Retire, Bye, Disconnect, Expire, Interrupt, Supersede];
+    check(&["session", "session_resumption"], &states, &events, State::handle);
 }
