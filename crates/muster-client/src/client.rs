@@ -272,7 +272,8 @@ impl ClientBuilder {
     /// Enables client-side encryption of payloads, results and error messages, so that neither the cluster nor its
     /// operators can read them.
     ///
-    /// Producers, workers and readers need the same keyring. See `docs/guides/encrypted-payloads.md`.
+    /// Producers, workers and readers need the same keyring. See `docs/guides/encrypted-payloads.md`. The client
+    /// does not read the file that `MUSTER_KEYRING` names, and logs a warning if only that variable is set.
     #[cfg(feature = "secrets")]
     pub fn keyring(mut self, keyring: Keyring) -> Self {
         self.keyring = Some(keyring);
@@ -342,6 +343,10 @@ impl ClientBuilder {
         }
         let caller = Caller::new(self.tenant.as_deref(), key.clone())?.with_certificate(self.tls.has_certificate());
         let codec = Codec::new(self.keyring);
+        let expects_encryption = std::env::var_os("MUSTER_KEYRING").is_some_and(|path| !path.is_empty());
+        if expects_encryption && self.reads_key_variable && !codec.encrypts() {
+            tracing::warn!("MUSTER_KEYRING is set, but this client sends plain text; call ClientBuilder::keyring");
+        }
         if codec.encrypts() && caller.leaves_tenant_open() {
             return Err(Error::Invalid {
                 field: "tenant",
