@@ -60,6 +60,8 @@ pub const CREDITS_MAX: u32 = 10_000;
 pub const SESSION_TTL_MIN: Millis = 1_000;
 /// Maximum TTL of a worker session, the period of silence after which the session is considered lost.
 pub const SESSION_TTL_MAX: Millis = 600_000;
+/// The maximum number of leases that a worker lists when it resumes.
+pub(crate) const RESUMED_LEASES_MAX: usize = 100_000;
 /// Default TTL of a worker session, the period of silence after which the session is considered lost.
 pub const SESSION_TTL_DEFAULT: Millis = 10_000;
 /// Maximum number of slots (concurrent jobs) of a worker that polls with `FetchJobs` instead of using a stream.
@@ -94,6 +96,8 @@ pub const STREAM_FRAMES_MAX: usize = 64;
 pub const MESSAGE_BYTES_MAX: usize = 20 << 20;
 /// Maximum time that `WaitJob` waits.
 pub const WAIT_MAX: Duration = Duration::from_mins(10);
+/// Maximum time between two messages of a watch or a backup. Proxies close silent streams despite HTTP/2 pings.
+pub(crate) const STREAM_SILENCE_MAX: Duration = Duration::from_secs(15);
 
 /// Minimum, maximum and default lifetime of a join token.
 pub(crate) const TOKEN_TTL_MIN: Millis = 60_000;

@@ -9,6 +9,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::api::Api;
+use crate::bounds::STREAM_SILENCE_MAX;
 use crate::caller::{CallContext, Caller, ResponseStream};
 use crate::convert;
 use crate::errors::{Error, StreamError};
@@ -88,6 +89,7 @@ async fn next(running: Option<RunningBackup>) -> Option<(Answer, Option<RunningB
         biased;
         ended = &mut running.task => Some(ended),
         () = changed(&mut running.progress) => None,
+        () = tokio::time::sleep(STREAM_SILENCE_MAX) => None,
     };
     let answer = match ended {
         None => {

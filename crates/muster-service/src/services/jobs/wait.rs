@@ -6,7 +6,7 @@ use muster_proto::v1;
 use tokio::time::Instant;
 
 use crate::api::Api;
-use crate::bounds::WAIT_MAX;
+use crate::bounds::{STREAM_SILENCE_MAX, WAIT_MAX};
 use crate::caller::access::Access;
 use crate::caller::deadline;
 use crate::caller::{CallContext, ResponseStream};
@@ -90,6 +90,8 @@ impl Api {
         Ok(caller.access.while_authorized(responses))
     }
 
+    /// Returns the job after its next change, or unchanged after [`STREAM_SILENCE_MAX`]. Clients recognise a repeated
+    /// state by its `changed_index`, whereas they may not expect a message without a job.
     async fn next_change(
         &self,
         mut watch: JobWatch,
@@ -98,14 +100,15 @@ impl Api {
         id: JobId,
         last_sent: Version,
     ) -> (Result<v1::WatchJobResponse, StreamError>, WatchState, Version) {
+        let repeat_at = Instant::now() + STREAM_SILENCE_MAX;
         loop {
-            let job = match watch.next().await {
-                Some(JobChange::Ended(row)) => Ok(row),
-                Some(JobChange::State { state, attempts }) if Some((state, attempts)) == last_sent => continue,
-                Some(JobChange::State { .. } | JobChange::Progress | JobChange::StateReplaced) => {
+            let job = match tokio::time::timeout_at(repeat_at, watch.next()).await {
+                Ok(Some(JobChange::Ended(row))) => Ok(row),
+                Ok(Some(JobChange::State { state, attempts })) if Some((state, attempts)) == last_sent => continue,
+                Ok(Some(JobChange::State { .. } | JobChange::Progress | JobChange::StateReplaced)) | Err(_) => {
                     self.find(tenant, id, Instant::now() + self.call_timeout()).await
                 }
-                None => Err(Error::Stopping),
+                Ok(None) => Err(Error::Stopping),
             };
             return match job.and_then(|job| Ok((self.job_view(&job, access)?, job))) {
                 Ok((view, job)) => {

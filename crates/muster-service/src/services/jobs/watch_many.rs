@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::Api;
+use crate::bounds::STREAM_SILENCE_MAX;
 use crate::caller::{CallContext, ResponseStream};
 use crate::convert;
 use crate::errors::{Error, StreamError};
@@ -72,20 +73,24 @@ impl Outbox {
         self.ready.notify_one();
     }
 
-    /// Waits for the next update, or for the error that ends the stream.
-    async fn next(&self) -> Option<Result<v1::WatchJobsResponse, StreamError>> {
+    /// Waits for the next update, or for the error that ends the stream. Returns an empty response after
+    /// [`STREAM_SILENCE_MAX`].
+    async fn next(&self) -> Result<v1::WatchJobsResponse, StreamError> {
+        let until = Instant::now() + STREAM_SILENCE_MAX;
         loop {
             let ready = self.ready.notified();
             {
                 let mut pending = self.pending.lock();
                 if let Some(update) = pending.take() {
-                    return Some(Ok(update));
+                    return Ok(update);
                 }
                 if let Some(error) = pending.error.take() {
-                    return Some(Err(error.into()));
+                    return Err(error.into());
                 }
             }
-            ready.await;
+            if tokio::time::timeout_at(until, ready).await.is_err() {
+                return Ok(v1::WatchJobsResponse::default());
+            }
         }
     }
 }
@@ -115,7 +120,7 @@ impl Api {
         // Dropping the stream releases the permit and stops the forwarding task.
         let held = (permit, stop.drop_guard());
         let responses = futures::stream::unfold((outbox, held), |(outbox, held)| async move {
-            let update = outbox.next().await?;
+            let update = outbox.next().await;
             Some((update, (outbox, held)))
         });
         // An immediate empty response notifies the caller that the subscription is active.
@@ -165,6 +170,14 @@ impl Api {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn quiet_stream_gets_empty_response() {
+        let outbox = Outbox::default();
+        let started = Instant::now();
+        assert_eq!(outbox.next().await.ok(), Some(v1::WatchJobsResponse::default()));
+        assert_eq!(started.elapsed().as_secs(), STREAM_SILENCE_MAX.as_secs());
+    }
 
     #[test]
     fn slow_client_gets_latest_state_and_missed_flag() {
