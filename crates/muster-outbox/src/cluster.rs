@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use muster_client::direct::Connection;
 use muster_proto::v1;
+use muster_proto::v1::batch_service_client::BatchServiceClient;
 use muster_proto::v1::enqueue_result::Result as ItemResult;
 use muster_proto::v1::job_service_client::JobServiceClient;
 use tonic::metadata::MetadataValue;
@@ -17,7 +18,7 @@ use tonic_types::StatusExt;
 
 use crate::batch::{Failure, Outcome};
 
-const ENQUEUE_TIMEOUT: Duration = Duration::from_secs(20);
+const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The outbox relay's connection to one node of the cluster.
 pub(crate) struct Node {
@@ -38,21 +39,39 @@ impl Node {
         self.health.has_failed.load(Ordering::Relaxed)
     }
 
-    /// Enqueues a tenant's jobs in one `EnqueueMany` call, without retries. Returns an outcome for each job, or the
-    /// error of the whole call.
-    pub(crate) async fn enqueue(&self, tenant: &str, request: v1::EnqueueManyRequest) -> Result<Vec<Outcome>, Outcome> {
-        let count = request.jobs.len();
+    /// Returns true if the relay's role did not permit a call.
+    pub(crate) fn was_denied(&self) -> bool {
+        self.health.was_denied.load(Ordering::Relaxed)
+    }
+
+    fn request<T>(&self, tenant: &str, message: T) -> Result<tonic::Request<T>, Outcome> {
         let Ok(tenant) = tenant.parse() else {
             let failure = Failure::new("NAME_INVALID", "the tenant's name is invalid");
             return Err(Outcome::Rejected(failure));
         };
-        let mut request = self.connection.request(request);
-        request.set_timeout(ENQUEUE_TIMEOUT);
+        let mut request = self.connection.request(message);
+        request.set_timeout(CALL_TIMEOUT);
+        request.metadata_mut().insert("muster-tenant", tenant);
+        Ok(request)
+    }
+
+    /// Seals a tenant's batch of jobs, without retries.
+    pub(crate) async fn seal(&self, tenant: &str, batch: &str) -> Result<(), Outcome> {
+        let request = self.request(tenant, v1::SealBatchRequest { id: batch.to_owned() })?;
+        let mut client = BatchServiceClient::new(self.connection.channel());
+        let response = with_timeout(CALL_TIMEOUT, client.seal_batch(request)).await;
+        response.map(drop).map_err(|status| self.health.call_outcome(&status))
+    }
+
+    /// Enqueues a tenant's jobs in one `EnqueueMany` call, without retries. Returns an outcome for each job, or the
+    /// error of the whole call.
+    pub(crate) async fn enqueue(&self, tenant: &str, request: v1::EnqueueManyRequest) -> Result<Vec<Outcome>, Outcome> {
+        let count = request.jobs.len();
+        let mut request = self.request(tenant, request)?;
         let metadata = request.metadata_mut();
-        metadata.insert("muster-tenant", tenant);
         metadata.insert("muster-divisible", MetadataValue::from_static("true"));
         let mut client = JobServiceClient::new(self.connection.channel()).max_decoding_message_size(20 << 20);
-        let response = with_timeout(ENQUEUE_TIMEOUT, client.enqueue_many(request)).await;
+        let response = with_timeout(CALL_TIMEOUT, client.enqueue_many(request)).await;
         let results = response.map_err(|status| self.health.call_outcome(&status))?.results;
         let incomplete = || {
             self.health
@@ -79,6 +98,7 @@ impl Node {
 #[derive(Default)]
 struct Health {
     has_failed: AtomicBool,
+    was_denied: AtomicBool,
 }
 
 impl Health {
@@ -107,7 +127,11 @@ impl Health {
             Code::InvalidArgument | Code::NotFound | Code::AlreadyExists | Code::FailedPrecondition => {
                 Outcome::Rejected(failure)
             }
-            Code::ResourceExhausted | Code::PermissionDenied => Outcome::Deferred(failure),
+            Code::ResourceExhausted => Outcome::Deferred(failure),
+            Code::PermissionDenied => {
+                self.was_denied.store(true, Ordering::Relaxed);
+                Outcome::Deferred(failure)
+            }
             _ => {
                 self.has_failed.store(true, Ordering::Relaxed);
                 if matches!(code, Code::Unavailable | Code::Unauthenticated) {

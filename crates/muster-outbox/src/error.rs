@@ -115,7 +115,9 @@ fn remedy(error: &tokio_postgres::Error) -> Option<&'static str> {
                 "connect to a host that the certificate names, or use sslmode=verify-ca with --libpq-sslmode"
             }
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => "renew the server's certificate",
-            _ => "set sslrootcert to a file that contains the server's certificate or that of its issuer",
+            _ => {
+                "set sslrootcert to a file that contains the server's certificate or its issuer's unexpired CA certificate"
+            }
         }),
         Some(rustls::Error::AlertReceived(
             AlertDescription::BadCertificate

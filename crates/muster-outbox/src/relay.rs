@@ -22,6 +22,10 @@ const RETRY: Duration = Duration::from_millis(500);
 const POLL: Duration = Duration::from_secs(1);
 /// How long the active relay keeps its lock while it cannot connect to the cluster. It is longer than a leader election.
 const HANDOVER: Duration = Duration::from_secs(5);
+/// How long a relay that lacks a permission leaves its lock to a standby, whose key may have that permission.
+const OFFER: Duration = Duration::from_secs(2);
+/// The minimum interval between those offers, which delay all tenants if there is no standby.
+const OFFER_INTERVAL: Duration = Duration::from_mins(1);
 /// The time that the relay gets at shutdown to finish sending its current batch of outbox rows.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 /// A batch with at least this many outbox rows suggests a backlog, so the relay claims the next batch while it sends
@@ -48,6 +52,7 @@ pub async fn run_relay(
         stop: stop.clone(),
         has_started: false,
         last_warning: None,
+        next_offer: Instant::now(),
     };
     let grace = async {
         shutdown.await;
@@ -68,6 +73,8 @@ struct Relay {
     /// True once the database settings are known to work.
     has_started: bool,
     last_warning: Option<(String, Instant)>,
+    /// The earliest time at which the relay offers its lock to a standby.
+    next_offer: Instant,
 }
 
 impl Relay {
@@ -113,7 +120,14 @@ impl Relay {
             match self.cluster.connect().await {
                 Ok(connection) if is_active => {
                     outage_start = None;
-                    self.relay_to(session, &Node::new(connection)).await?;
+                    let node = Node::new(connection);
+                    self.relay_to(session, &node).await?;
+                    if self.should_offer_lock(&node) {
+                        deactivate(session, "its role does not permit enqueueing").await?;
+                        is_active = false;
+                        self.next_offer = Instant::now() + OFFER_INTERVAL;
+                        self.stop.run_until_cancelled(sleep(OFFER)).await;
+                    }
                 }
                 // The wait for the lock can outlast this connection, so the next iteration opens a new one.
                 Ok(connection) => {
@@ -124,10 +138,8 @@ impl Relay {
                 Err(error) => {
                     self.warn("the cluster is unavailable; retrying", error);
                     if is_active && outage_start.get_or_insert_with(Instant::now).elapsed() >= HANDOVER {
-                        session.deactivate().await?;
+                        deactivate(session, "it cannot connect to the cluster").await?;
                         is_active = false;
-                        metrics::set_active(false);
-                        tracing::warn!("this relay is no longer active, because it cannot connect to the cluster");
                     }
                     sleep(RETRY).await;
                 }
@@ -152,9 +164,17 @@ impl Relay {
         Ok(true)
     }
 
-    /// Sends outbox rows to one node until the connection to it fails or the relay shuts down.
+    fn should_offer_lock(&self, node: &Node) -> bool {
+        node.was_denied() && self.next_offer <= Instant::now()
+    }
+
+    fn may_send_to(&self, node: &Node) -> bool {
+        !self.stop.is_cancelled() && !node.has_failed() && !self.should_offer_lock(node)
+    }
+
+    /// Sends outbox rows to one node until the connection to it fails, or the relay shuts down or must offer its lock.
     async fn relay_to(&mut self, session: &Session, node: &Node) -> Result<(), Error> {
-        while !self.stop.is_cancelled() && !node.has_failed() {
+        while self.may_send_to(node) {
             let now = Instant::now();
             let batch = session.claim(&self.pauses.tenants(now), None, self.limit).await?;
             self.has_started = true;
@@ -207,7 +227,7 @@ impl Relay {
             }
             let outcomes: Vec<_> = results.into_iter().flatten().collect();
             match next {
-                Some(next) if !self.stop.is_cancelled() && !node.has_failed() => {
+                Some(next) if self.may_send_to(node) => {
                     previous = Some((std::mem::replace(&mut batch, next), outcomes));
                 }
                 unsent => {
@@ -235,6 +255,13 @@ impl Relay {
             self.last_warning = Some((error, Instant::now()));
         }
     }
+}
+
+async fn deactivate(session: &Session, cause: &str) -> Result<(), Error> {
+    session.deactivate().await?;
+    metrics::set_active(false);
+    tracing::warn!("this relay is no longer active, because {cause}");
+    Ok(())
 }
 
 async fn send_unless_held(node: &Node, batch: &Batch, entries: &[Entry], held: &HashSet<String>) -> Vec<Outcome> {

@@ -19,8 +19,13 @@ const JOB_BYTES_MAX: usize = 17 << 20;
 /// How long the relay keeps making enqueue calls for one tenant's outbox rows before it leaves the rest for a later
 /// batch, so that other tenants do not wait.
 const TIME_SLICE: Duration = Duration::from_secs(1);
+/// The kind of a row that seals the batch in its options. It is not a valid kind for a job. `claim.sql` withholds such a
+/// row until the batch's earlier rows have left the table.
+const SEAL_KIND: &str = "muster:seal";
+/// The number of calls that seal batches concurrently.
+const SEALS_IN_FLIGHT: usize = 64;
 
-/// Enqueues the outbox rows of one tenant as jobs, and returns an outcome for each row.
+/// Sends the outbox rows of one tenant, and returns an outcome for each row.
 pub(crate) async fn send(node: &Node, claimed_at: ClaimTime, entries: &[Entry]) -> Vec<Outcome> {
     let Some(first) = entries.first() else {
         return Vec::new();
@@ -30,7 +35,8 @@ pub(crate) async fn send(node: &Node, claimed_at: ClaimTime, entries: &[Entry]) 
         claimed_at,
         tenant: &first.tenant,
     };
-    let jobs: Vec<_> = entries.iter().filter_map(|entry| entry.job.as_ref().ok()).collect();
+    let valid = entries.iter().filter_map(|entry| entry.job.as_ref().ok());
+    let (seals, jobs): (Vec<_>, Vec<_>) = valid.partition(|job| job.kind == SEAL_KIND);
     let mut outcomes = if has_repeated_key(&jobs) {
         sender.in_order(&jobs).await
     } else {
@@ -38,7 +44,9 @@ pub(crate) async fn send(node: &Node, claimed_at: ClaimTime, entries: &[Entry]) 
         join_all(calls).await.into_iter().flatten().collect()
     }
     .into_iter();
+    let mut seal_outcomes = sender.seal(&seals).await.into_iter();
     let outcome = |entry: &Entry| match &entry.job {
+        Ok(job) if job.kind == SEAL_KIND => seal_outcomes.next().unwrap_or(Outcome::Skipped),
         Ok(_) => outcomes.next().unwrap_or(Outcome::Skipped),
         Err(failure) => Outcome::Rejected(failure.clone()),
     };
@@ -52,6 +60,23 @@ struct Sender<'a> {
 }
 
 impl Sender<'_> {
+    /// Seals the batches that the rows name, and returns the outcomes of as many rows as fit into the time slice.
+    async fn seal(&self, rows: &[&v1::JobSpec]) -> Vec<Outcome> {
+        let (mut outcomes, started) = (Vec::new(), Instant::now());
+        for part in rows.chunks(SEALS_IN_FLIGHT) {
+            if self.node.has_failed() || started.elapsed() >= TIME_SLICE {
+                break;
+            }
+            let results = join_all(part.iter().map(|row| self.node.seal(self.tenant, &row.batch))).await;
+            outcomes.extend(
+                results
+                    .into_iter()
+                    .map(|result| result.err().unwrap_or(Outcome::Confirmed)),
+            );
+        }
+        outcomes
+    }
+
     /// Enqueues the jobs in order: in one call if possible, and otherwise in ever smaller parts. It stops at the first
     /// temporary error.
     async fn in_order(&self, jobs: &[&v1::JobSpec]) -> Vec<Outcome> {

@@ -15,14 +15,14 @@ use crate::verifier::Verifier;
 
 /// Builds the TLS client configuration that a PostgreSQL URL describes.
 pub(crate) fn database_config(database: &Database) -> Result<ClientConfig, String> {
-    let (roots, private_roots) = match &database.root_certificate {
+    let (public_roots, private_roots) = match &database.root_certificate {
         _ if database.config.get_ssl_mode() == SslMode::Disable => (Vec::new(), Vec::new()),
-        Some(file) => certificates(file).map(|roots| (roots.clone(), roots))?,
+        Some(file) => (Vec::new(), certificates(file)?),
         None => (muster_tls::web_roots(None)?, Vec::new()),
     };
     let verifier = Arc::new(Verifier {
         verification: database.verification,
-        roots: store(roots),
+        public_roots: store(public_roots),
         private_roots,
         algorithms: default_provider().signature_verification_algorithms,
     });

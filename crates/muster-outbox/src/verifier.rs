@@ -29,7 +29,8 @@ pub(crate) enum Verification {
 #[derive(Debug)]
 pub(crate) struct Verifier {
     pub verification: Verification,
-    pub roots: RootCertStore,
+    /// The system's and the public CAs. Empty if `private_roots` is not.
+    pub public_roots: RootCertStore,
     /// The certificates in the file that the database URL's `sslrootcert` names. The list is empty if the system's and
     /// the public CAs are trusted instead.
     pub private_roots: Vec<CertificateDer<'static>>,
@@ -37,6 +38,16 @@ pub(crate) struct Verifier {
 }
 
 impl Verifier {
+    /// Returns the certificates that may issue others at `now`. rustls checks neither the validity nor the purpose of
+    /// a trust anchor.
+    fn authorities(&self, now: UnixTime) -> RootCertStore {
+        let mut store = self.public_roots.clone();
+        let roots = self.private_roots.iter();
+        let valid = roots.filter(|root| parse(root).is_ok_and(|root| may_issue(&root, now.as_secs() as i64)));
+        store.add_parsable_certificates(valid.cloned());
+        store
+    }
+
     fn verify_issuer(
         &self,
         der: &CertificateDer,
@@ -49,7 +60,7 @@ impl Verifier {
             let parsed = ParsedCertificate::try_from(der)?;
             return verify_server_cert_signed_by_trust_anchor(
                 &parsed,
-                &self.roots,
+                &self.authorities(now),
                 intermediates,
                 now,
                 self.algorithms.all,
@@ -175,14 +186,17 @@ fn is_signed(
 }
 
 /// Returns whether a trusted certificate may issue others at the Unix time `now`. A server's own certificate in
-/// `sslrootcert` must not authenticate other servers. A version 1 root has no extension that marks it as a CA.
+/// `sslrootcert` must not authenticate other servers. As in OpenSSL, a root without basic constraints is a CA if it
+/// has version 1 or its key usage permits signing certificates.
 fn may_issue(root: &X509Certificate, now: i64) -> bool {
+    let Ok(usage) = root.key_usage() else { return false };
+    let is_implicit_ca = matches!(root.basic_constraints(), Ok(None))
+        && root.subject().as_raw() == root.issuer().as_raw()
+        && (root.version() == X509Version::V1 || usage.is_some());
     let validity = root.validity();
     (validity.not_before.timestamp()..=validity.not_after.timestamp()).contains(&now)
-        && (root.is_ca() || (root.version() == X509Version::V1 && root.subject().as_raw() == root.issuer().as_raw()))
-        && root
-            .key_usage()
-            .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
+        && (root.is_ca() || is_implicit_ca)
+        && usage.is_none_or(|usage| usage.value.key_cert_sign())
 }
 
 fn constrains_names(issuer: &X509Certificate) -> bool {

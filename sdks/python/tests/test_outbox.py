@@ -166,3 +166,19 @@ def test_recorded_instead_of_inserted(app, connection):
         assert app.outbox(connection).enqueue(jobs.add.prepare(a=2)).result(0) == 3
     sent.assert_enqueued(jobs.add, a=2)
     assert connection.info.transaction_status == psycopg.pq.TransactionStatus.IDLE
+
+
+def test_credentials_without_a_tenant_cause_one_warning(connection, caplog):
+    for settings, warnings in [({}, 0), ({"key": "mst_a", "tenant": "shop"}, 0), ({"key": "mst_a"}, 1)]:
+        muster.Client(**settings).outbox(connection).enqueue_many([jobs.add.prepare(a=1)] * 2)
+        connection.rollback()
+        assert caplog.text.count("the table's default tenant") == warnings
+
+
+def test_batch_is_sealed_after_its_rows(app, connection):
+    batch, outbox = app.open_batch("import"), app.outbox(connection)
+    handle = outbox.enqueue(jobs.add.using(batch=batch.id).prepare(a=2))
+    outbox.seal(batch)
+    connection.commit()
+    batch.wait(TIMEOUT)
+    assert handle.result(TIMEOUT) == 3

@@ -224,6 +224,26 @@ describe("outbox", () => {
     });
   });
 
+  test("credentials without a tenant cause one warning", async (t) => {
+    const [warn, job] = [t.mock.method(process, "emitWarning", () => {}), defineJob("owned")];
+    const counts = [];
+    for (const options of [{}, { key: "mst_a", tenant: "shop" }, { key: "mst_a" }]) {
+      await new Muster(options).outbox({ query: async () => {} }).enqueueMany([job.with(1), job.with(2)]);
+      counts.push(warn.mock.callCount());
+    }
+    assert.deepEqual(counts, [0, 0, 1]);
+  });
+
+  test("a batch is sealed after its rows", async () => {
+    const [batch, job] = [await muster.openBatch(), defineJob("member")];
+    await transaction("COMMIT", async (client) => {
+      await muster.outbox(client).enqueue(job, 1, { batch: batch.id });
+      await muster.outbox(client).seal(batch);
+    });
+    await relay();
+    await assert.rejects(muster.enqueue(job, 2, { batch: batch.id }), { reason: "BATCH_SEALED" });
+  });
+
   test("a TestMuster records the job instead of inserting it", async () => {
     const [recorder, job] = [new TestMuster(), defineJob("recorded")];
     await recorder.outbox({ query: assert.fail }).enqueue(job, { order: 17 }, { key: "order-17" });

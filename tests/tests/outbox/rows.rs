@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use muster_client::{JobState, Priority};
-use muster_tests::muster;
+use muster_tests::{call_json, muster};
+use serde_json::json;
 
 use crate::harness::{Outbox, all_jobs};
 
@@ -114,4 +115,31 @@ async fn a_backlog_of_large_rows_is_split_into_calls() {
             .await,
         1
     );
+}
+
+#[tokio::test]
+async fn seal_waits_for_the_pending_and_set_aside_rows_of_its_batch() {
+    let outbox = Outbox::start().await;
+    let relay = outbox.relay();
+    relay.logged("this relay is active").await;
+    let address = outbox.cluster.addresses()[0].clone();
+    let opened = call_json(&address, "BatchService/OpenBatch", json!({})).await;
+    let options = json!({ "batch": opened["id"] });
+    let rows = format!("('valid', '{options}'), ('not valid', '{options}'), ('muster:seal', '{options}')");
+    outbox
+        .sql(&format!("INSERT INTO muster_outbox (kind, options) VALUES {rows}"))
+        .await;
+    outbox.relayed("kind <> 'muster:seal'").await;
+    outbox.sql("INSERT INTO muster_outbox (kind) VALUES ('later')").await;
+    outbox.relayed("kind = 'later'").await;
+    assert_eq!(outbox.count("muster_outbox").await, 2);
+
+    outbox
+        .sql("UPDATE muster_outbox SET kind = 'repaired' WHERE kind = 'not valid'")
+        .await;
+    outbox.command("retry --all").await.assert_success();
+    outbox.emptied("muster_outbox").await;
+    let late = json!({ "job": { "kind": "late", "batch": opened["id"] } });
+    let response = call_json(&address, "JobService/Enqueue", late).await;
+    assert!(response.to_string().contains("BATCH_SEALED"), "{response}");
 }

@@ -10,6 +10,15 @@ const PASSWORD: &str = "correct-horse";
 const ACCESS: &str = "host all postgres 127.0.0.1/32 trust
 hostssl all relay 127.0.0.1/32 scram-sha-256 clientcert=verify-ca";
 
+async fn administrator_key(outbox: &Outbox) -> String {
+    eventually("an administrator key", WAIT, || async {
+        let arguments = ["admin", "init", "--config", outbox.cluster.config_file(1).to_str()?];
+        let ran = outbox.cluster.muster_in_dir(&arguments).await;
+        (ran.code == Some(0)).then_some(ran.stdout)
+    })
+    .await
+}
+
 #[tokio::test]
 async fn the_relay_uses_tls_and_least_privilege_and_never_prints_secrets() {
     let cluster = Cluster::prepare("[tls]\n[identity]\nrequired = true\n");
@@ -49,12 +58,7 @@ async fn the_relay_uses_tls_and_least_privilege_and_never_prints_secrets() {
             RESET ROLE"
         ))
         .await;
-    let admin = eventually("an administrator key", WAIT, || async {
-        let arguments = ["admin", "init", "--config", outbox.cluster.config_file(1).to_str()?];
-        let ran = outbox.cluster.muster_in_dir(&arguments).await;
-        (ran.code == Some(0)).then_some(ran.stdout)
-    })
-    .await;
+    let admin = administrator_key(&outbox).await;
     let (address, ca) = (format!("https://{}", outbox.cluster.api(1)), path("tls/ca.pem"));
     let environment = |key| [("MUSTER_ADDRESS", &*address), ("MUSTER_CA", &*ca), ("MUSTER_KEY", key)];
     let as_admin = async |line: &str| muster(&line.split(' ').collect::<Vec<_>>(), &environment(admin.trim())).await;
@@ -128,4 +132,23 @@ async fn the_relay_uses_tls_and_least_privilege_and_never_prints_secrets() {
     let hidden = "muster_outbox WHERE tenant = 'other' AND error_reason = 'TENANT_NOT_FOUND'";
     assert_eq!(outbox.count(hidden).await, 1);
     assert!(!relay.log().contains(PASSWORD) && !relay.log().contains(key.trim()));
+}
+
+#[tokio::test]
+async fn relay_without_the_producer_role_yields_to_its_standby() {
+    let outbox = Outbox::start_with(Cluster::prepare("[identity]\nrequired = true\n"), &[]).await;
+    let admin = administrator_key(&outbox).await;
+    let (address, url) = (outbox.cluster.addresses().join(","), outbox.postgres.url("postgres"));
+    let environment = |key| [("MUSTER_ADDRESS", &*address), ("MUSTER_KEY", key)];
+    let create = ["key", "create", "--tenant", "default", "--role", "viewer"];
+    let viewer = muster(&create, &environment(admin.trim()))
+        .await
+        .assert_success()
+        .stdout;
+    let denied = outbox.relay_with(&url, &environment(viewer.trim()));
+    denied.logged("this relay is active").await;
+    let standby = outbox.relay_with(&url, &environment(admin.trim()));
+    standby.logged("standing by").await;
+    outbox.sql("INSERT INTO muster_outbox (kind) VALUES ('mail')").await;
+    outbox.emptied("muster_outbox").await;
 }

@@ -10,6 +10,17 @@
         SELECT *, xmin AS version FROM {table}
         WHERE tenant BETWEEN ready.tenant AND ready.tenant AND error_reason IS NULL
             AND (seq <> ALL ($2::bigint[]) OR id NOT IN (SELECT unnest($6::uuid[])))
+            -- A seal waits for the tenant's earlier pending jobs, and for the jobs of its batch that were set aside.
+            -- Neither subquery depends on the row, so each runs at most once per tenant.
+            AND (kind <> 'muster:seal' OR (
+                seq > (
+                    SELECT seq FROM {table}
+                    WHERE tenant BETWEEN ready.tenant AND ready.tenant AND error_reason IS NULL AND kind <> 'muster:seal'
+                    ORDER BY tenant, seq LIMIT 1
+                ) OR lower(options->>'batch') = ANY (ARRAY(
+                    SELECT DISTINCT lower(options->>'batch') FROM {table} WHERE error_reason IS NOT NULL AND kind <> 'muster:seal'
+                ))
+            ) IS NOT TRUE)
         ORDER BY tenant, seq
         LIMIT (SELECT $3::bigint / count(*) FROM ready)
     ) oldest

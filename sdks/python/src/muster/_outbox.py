@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import itertools
 import json
+import logging
 import re
 from collections.abc import Iterable, Sequence
 from typing import Any
@@ -16,12 +17,14 @@ from . import _values as check
 from ._connection import Connection
 from ._databases import find_driver
 from ._errors import InvalidArgument
-from ._handles import JobHandle
+from ._handles import BatchHandle, JobHandle
 from ._ops import Branch, Op, arun, run
 from ._options import NewJob, R
 from ._proto import jobs_pb2 as pb
 
 DEFAULT_TABLE = "muster_outbox"
+# The kind of a row that makes the relay seal a batch.
+_SEAL_KIND = "muster:seal"
 _TABLE = re.compile(r"([a-z_][a-z0-9_]{0,49}\.)?[a-z_][a-z0-9_]{0,49}")
 
 
@@ -63,14 +66,44 @@ class Outbox:
             raise InvalidArgument("connection", "the connection is not async; use enqueue or enqueue_many")
         return await arun(self._insert(jobs))
 
+    def seal(self, batch: BatchHandle) -> None:
+        """Inserts a row that seals the batch once the relay has enqueued the batch's earlier rows."""
+        if self._driver.is_async:
+            raise InvalidArgument("connection", "the connection is async; use aseal")
+        run(self._seal(batch))
+
+    async def aseal(self, batch: BatchHandle) -> None:
+        """The variant of `seal` for async connections."""
+        if not self._driver.is_async:
+            raise InvalidArgument("connection", "the connection is not async; use seal")
+        await arun(self._seal(batch))
+
+    def _seal(self, batch: BatchHandle) -> Op[None]:
+        check.instance("batch", batch, BatchHandle)
+        if self._cluster.intercept:
+            yield from batch._seal()
+        else:
+            row = pb.JobSpec(id=check.new_id(), kind=_SEAL_KIND, batch=batch.id, tenant=self._default_tenant())
+            yield from self._execute(*self._statement([row]))
+
+    def _default_tenant(self) -> str:
+        """Returns the tenant of rows that name none, or an empty string for the table's default."""
+        config = self._cluster.config
+        if config.tenant is None:
+            _warn_of_unknown_tenant(self._table)
+            return ""
+        # Encryption binds a payload to one tenant.
+        return config.tenant if config.tenant_is_explicit or config.keyring else ""
+
+    def _execute(self, statement: str, rows: str) -> Op[None]:
+        execute = functools.partial(self._driver.execute, self._database, statement, {"rows": rows})
+        yield Branch(execute, execute)
+
     def _insert(self, jobs: Iterable[NewJob[R]]) -> Op[list[JobHandle[R]]]:
         listed = check.items("jobs", jobs, 2**31)
         specs = [self._cluster.prepare(job) for job in listed]
-        config = self._cluster.config
-        # A job without a tenant gets the table's default. Encryption, however, binds a payload to one tenant.
-        if config.tenant and (config.tenant_is_explicit or config.keyring):
-            for spec in specs:
-                spec.tenant = spec.tenant or config.tenant
+        for spec in specs:
+            spec.tenant = spec.tenant or self._default_tenant()
         with _tracing.send(specs):
             statements = [
                 self._statement(chunk)
@@ -81,8 +114,7 @@ class Outbox:
                 yield from self._cluster.intercept(pb.EnqueueManyRequest(jobs=specs), None)
             else:
                 for statement, rows in statements:
-                    execute = functools.partial(self._driver.execute, self._database, statement, {"rows": rows})
-                    yield Branch(execute, execute)
+                    yield from self._execute(statement, rows)
         return [
             JobHandle(self._cluster, spec.id, False, spec.tenant, job._result_type, from_outbox=True)
             for job, spec in zip(listed, specs, strict=True)
@@ -104,6 +136,15 @@ class Outbox:
             "ORDER BY number"
         )
         return statement, json.dumps(rows)
+
+
+@functools.lru_cache(maxsize=1024)
+def _warn_of_unknown_tenant(table: str) -> None:
+    logging.getLogger("muster").warning(
+        "Jobs in the outbox %s get the table's default tenant, which may differ from the tenant of the client's "
+        "credentials; set `tenant` or MUSTER_TENANT",
+        table,
+    )
 
 
 def _contains_nul(value: Any) -> bool:

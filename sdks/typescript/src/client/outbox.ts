@@ -1,7 +1,9 @@
 import * as check from "../core/check.js";
 import { InvalidArgumentError, MusterError } from "../core/errors.js";
+import { newId } from "../core/id.js";
 import { traceSend } from "../core/tracing.js";
 import type { JobSpecJson } from "../gen/muster/v1/jobs_pb.js";
+import type { BatchHandle } from "./batches.js";
 import { buildEach, CALL_JOBS_MAX } from "./enqueue.js";
 import { JobHandle } from "./handle.js";
 import type { EnqueueOptions, JobDefinition, JobRequest } from "./job.js";
@@ -16,6 +18,21 @@ export interface OutboxOptions {
 const TABLE = /^([a-z_][a-z\d_]{0,49}\.)?[a-z_][a-z\d_]{0,49}$/;
 /** The JSON escape of U+0000, unless its backslash is itself escaped. */
 const NUL = /(?<!\\)(?:\\\\)*\\u0000/;
+/** The kind of a row that makes the relay seal a batch. */
+const SEAL_KIND = "muster:seal";
+
+const warnedClients = new WeakSet<Scope>();
+
+/** The outbox makes no request to the cluster, so it cannot look up the tenant of a key or certificate. */
+function warnOfUnknownTenant(scope: Scope, table: string): void {
+  const { settings } = scope.backend;
+  if (!(settings?.key || settings?.tls?.cert) || warnedClients.has(scope)) return;
+  warnedClients.add(scope);
+  process.emitWarning(
+    `Jobs in the outbox ${table} get the table's default tenant, which may differ from the tenant of the client's ` +
+      "credentials; set `tenant` or MUSTER_TENANT",
+  );
+}
 
 /** PostgreSQL cannot store U+0000 in `jsonb`, and its error would abort the caller's transaction. */
 function toJsonb(options: JobSpecJson): string {
@@ -77,6 +94,14 @@ export class Outbox {
     return specs.map((spec, index) => this.#handle(spec, jobs[index]?.job.output));
   }
 
+  /** Inserts a row that seals the batch once the relay has enqueued the batch's earlier rows. */
+  async seal(batch: BatchHandle): Promise<void> {
+    const { backend, tenant } = this.#scope;
+    const row = { id: newId(), kind: SEAL_KIND, batch: check.uuid("batch.id", batch?.id), tenant };
+    if (backend.replaceOutbox) await batch.seal();
+    else await this.#connection.query(...this.#statement([row]));
+  }
+
   #handle<Result>(spec: JobSpecJson, output: JobRequest<Result>["job"]["output"]): JobHandle<Result> {
     return new JobHandle(this.#scope.withTenant(spec.tenant), spec.id ?? "", output);
   }
@@ -113,6 +138,7 @@ export class Outbox {
     const parameter = (value: string): string => `$${values.push(value)}`;
     const hasTenants = !condition || specs[0]?.tenant !== undefined;
     const rows = specs.map(({ id = "", kind = "", tenant, ...options }) => {
+      if (tenant === undefined) warnOfUnknownTenant(this.#scope, this.#table);
       const columns = `${parameter(id)}::uuid, ${parameter(kind)}, ${parameter(toJsonb(options))}::jsonb`;
       return hasTenants ? `(${columns}, ${tenant === undefined ? "DEFAULT" : parameter(tenant)})` : `(${columns})`;
     });
