@@ -143,15 +143,22 @@ def test_long_list_of_similar_models_fits():
 
 @pytest.mark.parametrize(
     ("count", "options"),
-    [(5_000, {}), (1, {"metadata": {str(key): "" for key in range(16)}}), (1, {"tags": ["x" * 1_000]})],
+    [
+        (5_000, {}),
+        (5_000, {"compress": True}),
+        (1, {"metadata": {str(key): "" for key in range(16)}}),
+        (1, {"tags": ["x" * 1_000]}),
+    ],
 )
-def test_unset_fields_that_exceed_the_metadata_limits_count_as_set(count, options, caplog):
-    _unset._warn.cache_clear()
+def test_unset_fields_that_exceed_the_metadata_limits_are_preserved(count, options):
     patches = random.Random(1).choices([NAMED, CLEARED], k=count)
-    for _ in range(2):
-        received = deliver(list[Patch], patches, **options)
-    assert (received, received[0].model_fields_set) == (patches, {"name", "email"})
-    assert caplog.text.count("limits of 16 entries and 1024 bytes") == 1
+    received = deliver(list[Patch], patches, **options)
+    assert [patch.model_fields_set for patch in received] == [patch.model_fields_set for patch in patches]
+
+
+def test_payload_that_carries_the_unset_fields_is_the_same_json():
+    payload = sent(update.using(tags=["x" * 1_000]).prepare(NAMED)).payload
+    assert json.loads(payload) == {"patch": {"name": "Ada", "Email": None}}
 
 
 def test_corrupt_entry_fails_the_job():
@@ -167,12 +174,13 @@ def test_entry_is_encrypted_with_the_payload(monkeypatch):
     app.configure(keyring=muster.Keyring(json.dumps(vectors["keyring"])), tenant="shop")
     entries = []
     with monkeypatch.context() as patch, testing.record(app):
-        patch.setattr(_unset, "attach", lambda _, entry: entries.append(entry))
+        patch.setattr(_unset, "attach", lambda _spec, _value, entry: entries.append(entry))
         app.enqueue_many([job.prepare(NAMED)] * 2)
     first, second = entries
     assert first.startswith("encrypted;") and first != second
     testing.run(app, job.prepare(NAMED))
-    assert received[0].model_fields_set == {"name"}
+    testing.run(app, job.using(tags=["x" * 1_000]).prepare(NAMED))
+    assert [patch.model_fields_set for patch in received] == [{"name"}] * 2
 
 
 def test_every_way_to_enqueue_preserves_unset_fields(cluster, postgres, queue, tmp_path):

@@ -111,13 +111,12 @@ class Connection:
                     hook(part.kind, metadata)
                 part.metadata.clear()
                 part.metadata.update(check.pairs("metadata", metadata))
-            if self.config.keyring:
+            if unset or self.config.keyring:
                 codec, call = self.codec(tenant, part.kind), part.idempotency_key or distinction
+                if unset:
+                    # The entry contains field names and a checksum of the plain payload.
+                    _unset.attach(part, unset, codec.encrypt_metadata(unset, call))
                 codec.encrypt_payload(part.payload, call)
-                # The entry contains field names and a checksum of the plain payload.
-                unset = codec.encrypt_metadata(unset, call)
-            if unset:
-                _unset.attach(part, unset)
         return spec
 
     def call(self, request: Message, response: type[M], tenant: str | None = None, wait: float = 0) -> Op[M]:

@@ -107,7 +107,8 @@ class Handler:
             # Read even for a raw handler, so that it never runs with an unreadable payload.
             payload = context.payload
             arguments = {} if self.raw else self.decode(payload)
-            if arguments and self._model_parameters and (unset := context._job.metadata.get(_unset.KEY)):
+            if arguments and self._model_parameters:
+                unset = context._job.metadata.get(_unset.KEY, "")
                 _unset.restore(payload, arguments, context._codec.decrypt_text(unset))
         except DecodeError as error:
             raise InvalidPayload(str(error)) from None

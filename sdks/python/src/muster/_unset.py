@@ -8,20 +8,22 @@ digits, followed by a tree in JSON, deflated and in base64. Each node of the tre
   `model_fields_set`, and `.NAME` is the node of a field.
 - For a collection or the values of a dictionary, a list of `[count, node]` for each run of equal nodes.
 - `null` for a value without differences.
+
+A value that exceeds the metadata limits follows the payload's JSON instead, as whitespace that other readers ignore.
+Each whitespace character is one base-4 digit of the value's bytes.
 """
 
 from __future__ import annotations
 
 import base64
-import functools
 import itertools
-import logging
 import zlib
 from collections import deque
 from collections.abc import Iterable, Mapping
 from typing import Any
 
 from . import _json
+from ._compression import compress, decompress
 from ._errors import DecodeError, InvalidArgument
 from ._models import is_model
 from ._proto import jobs_pb2 as pb
@@ -31,6 +33,8 @@ from ._values import PAIRS_BYTES_MAX, PAIRS_MAX
 KEY = "muster-unset"
 
 _SCALARS = (str, int, float, type(None))
+_WHITESPACE = b" \t\n\r"
+_BYTE_AS_WHITESPACE = [bytes(digits) for digits in itertools.product(_WHITESPACE, repeat=4)]
 
 
 def describe(payload: bytes, sent: dict[str, Any], received: dict[str, Any]) -> str:
@@ -44,27 +48,29 @@ def describe(payload: bytes, sent: dict[str, Any], received: dict[str, Any]) -> 
     return _checksum(payload) + base64.b64encode(zlib.compress(_json.encode("arguments", tree))).decode()
 
 
-def attach(spec: pb.JobSpec, value: str) -> None:
-    """Adds the metadata entry, unless the cluster would then reject the job."""
-    stored = {**spec.metadata, KEY: value}
+def attach(spec: pb.JobSpec, value: str, entry: str) -> None:
+    """Adds the value to a job whose payload is not yet encrypted. `entry` is its form for the metadata."""
+    stored = {**spec.metadata, KEY: entry}
     if spec.tags:
         stored["tags"] = ",".join(filter(None, [stored.get("tags"), *spec.tags]))
     size = sum(len(name.encode()) + len(item.encode()) for name, item in stored.items())
-    if len(stored) > PAIRS_MAX or size > PAIRS_BYTES_MAX:
-        _warn(spec.kind)
+    if len(stored) <= PAIRS_MAX and size <= PAIRS_BYTES_MAX:
+        spec.metadata[KEY] = entry
+    elif spec.payload.encoding == pb.ENCODING_ZSTD:
+        spec.payload.data = compress(decompress(spec.payload.data) + _to_whitespace(value))
     else:
-        spec.metadata[KEY] = value
+        spec.payload.data += _to_whitespace(value)
 
 
-@functools.lru_cache(maxsize=1024)
-def _warn(kind: str) -> None:
-    logging.getLogger("muster").warning(
-        "The handler of %r will see every field of its models as set, because the list of unset fields exceeds the "
-        "metadata limits of %d entries and %d bytes",
-        kind,
-        PAIRS_MAX,
-        PAIRS_BYTES_MAX,
-    )
+def _to_whitespace(value: str) -> bytes:
+    return b"".join(_BYTE_AS_WHITESPACE[byte] for byte in value.encode())
+
+
+def _split_payload(payload: bytes) -> tuple[bytes, str]:
+    """Returns the JSON and the text that its trailing whitespace encodes."""
+    document = payload.rstrip(_WHITESPACE)
+    digits = payload[len(document) :].translate(bytes.maketrans(_WHITESPACE, b"0123"))
+    return document, "".join(chr(int(digits[start : start + 4], 4)) for start in range(0, len(digits), 4))
 
 
 def hide(metadata: Mapping[str, str]) -> dict[str, str]:
@@ -74,8 +80,9 @@ def hide(metadata: Mapping[str, str]) -> dict[str, str]:
 
 def restore(payload: bytes, arguments: dict[str, Any], value: str) -> None:
     """Corrects the decoded models in place. Does nothing if a redrive has replaced the payload."""
-    checksum = _checksum(payload)
-    if value.startswith(checksum):
+    if not value:
+        payload, value = _split_payload(payload)
+    if value and value.startswith(checksum := _checksum(payload)):
         try:
             _apply_to_fields(arguments, _json.parse(zlib.decompress(base64.b64decode(value[len(checksum) :]))))
         except (zlib.error, ValueError, TypeError, AttributeError, RecursionError) as error:
