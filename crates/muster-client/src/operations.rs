@@ -153,7 +153,11 @@ impl Client {
             as_of,
             ..search.ended()?
         };
-        Ok(ReplayPlan { jobs, include_older: false, selection })
+        Ok(ReplayPlan {
+            jobs,
+            include_older: false,
+            selection,
+        })
     }
 
     /// Starts running the finished jobs in `plan` again as new jobs, and returns an ID for [`Client::redrives`] and
@@ -164,7 +168,7 @@ impl Client {
             jobs: Some(plan.selection.clone()),
             rate: rate.map(RateLimit::to_proto).transpose()?,
             limit,
-include_older: plan.include_older,
+            include_older: plan.include_older,
         };
         Ok(self.change(rpc!(ReplayServiceClient::start_replay), request).await?.id)
     }

@@ -175,6 +175,7 @@ macro_rules! call_table {
                 // ReplayService
                 call_with_jobs replay_jobs(ReplayJobsRequest) -> ReplayJobsResponse;
                 call start_replay(StartReplayRequest) -> StartReplayResponse;
+                call_with_jobs copy_job(CopyJobRequest) -> CopyJobResponse;
             }
         }
     };

@@ -319,3 +319,55 @@ async fn bulk_replay_skips_a_job_if_a_newer_one_runs_during_the_replay() {
         assert!(skipped["message"].as_str().unwrap().contains(&newer[0]), "{replay}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bulk_replay_can_include_the_older_jobs_of_a_unique_key() {
+    let (server, node) = start().await;
+    let mut ids: Vec<String> = Vec::new();
+    for _ in 0..2 {
+        ids.extend(
+            node.enqueue([json!({ "kind": "post", "unique": { "key": "doc" } })])
+                .await,
+        );
+        node.run("post", None).await;
+    }
+    let line = "job replay --kind post --include-older --rate 1/m --yes --no-wait";
+    let arguments: Vec<_> = line.split(' ').collect();
+    muster(&arguments, &[("MUSTER_ADDRESS", node.0.as_str())])
+        .await
+        .assert_success();
+    assert_eq!(run_in_order(&node, 1).await[0], ids[1]);
+    let older = eventually("the older job is replayed", TIMEOUT, async || {
+        advance(&server, MINUTE).await;
+        node.run("post", None).await.pop()
+    })
+    .await;
+    assert_eq!(older["metadata"]["muster-replay-of"], ids[0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copy_keeps_the_cleanup_job_event_wait_and_unset_fields() {
+    let (_server, node) = start().await;
+    let job = json!({
+        "kind": "post",
+        "payload": { "json": { "name": "A", "email": null } },
+        "metadata": { "muster-unset": "email", "user": "7" },
+        "unique": { "key": "doc" },
+        "onCancel": { "kind": "refund", "payload": { "json": 1 } },
+        "waitFor": { "name": "paid" },
+    });
+    let id = node.enqueue([job]).await.remove(0);
+    let new_id = "0190a5d2-0000-7000-8000-000000000001";
+    for _ in 0..2 {
+        let request = json!({ "id": id, "newId": new_id, "queue": "other" });
+        node.call("ReplayService/CopyJob", request).await;
+    }
+    let (original, copy) = (node.job(&id).await, node.job(new_id).await);
+    for field in ["kind", "payload", "metadata", "onCancelJob", "waitFor"] {
+        assert!(
+            !copy[field].is_null() && copy[field] == original[field],
+            "{field}: {copy}"
+        );
+    }
+    assert_eq!(copy["queue"], "other");
+}

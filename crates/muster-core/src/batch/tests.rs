@@ -371,6 +371,7 @@ fn retry_skips_cancelled_batches_and_cancel_stops_inner_retries() {
             limit: 0,
             payload: None,
             replay: false,
+            include_older: false,
         };
         bed.one(DeadCommand::Redrive(Box::new(retry)).into());
         let redrive = Command::Redrive {

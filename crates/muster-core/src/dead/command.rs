@@ -47,6 +47,8 @@ pub struct Redrive {
     pub payload: Option<NewPayload>,
     /// Whether the jobs are replayed, as independent copies that leave the originals unchanged, instead of redriven.
     pub replay: bool,
+    /// Whether a replay includes the jobs that a newer job with the same unique key would supersede.
+    pub include_older: bool,
 }
 
 impl Redrive {

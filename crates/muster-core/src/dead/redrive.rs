@@ -67,6 +67,9 @@ impl Core {
         if what.replay {
             self.needs(Feature::Replays)?;
         }
+        if what.include_older {
+            self.needs(Feature::ReplayOlderJobs)?;
+        }
         if what.id == 0 {
             return Err(out_of_range("id", 0, "at least 1"));
         }
@@ -217,6 +220,7 @@ mod tests {
             limit,
             payload: None,
             replay: false,
+            include_older: false,
         };
         bed.one(DeadCommand::Redrive(Box::new(redrive)).into())
     }

@@ -6,7 +6,7 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import { newId, readFresh, UNKNOWN, write } from './api';
 import { capital, count, counted, number, priority } from './format';
 import { gather } from './gather';
-import { formatJson, jsonSource, textPayload, typedPayload } from './json';
+import { formatJson, typedPayload } from './json';
 import { changed } from './live';
 import { Act, May, To } from './parts';
 import type { CallError } from './refusal';
@@ -435,36 +435,14 @@ export const suspendTenant = (name: string): void =>
       change('TenantService/SuspendTenant', { name, note, cancelRunning: running === 'Cancel them' }, `Tenant ${name} suspended.`),
   });
 
-/** What a job takes from one that it is like. */
-const like = (job: Job) => ({
-  schemaVersion: job.schemaVersion,
-  maxAttempts: job.maxAttempts,
-  maxCrashes: job.maxCrashes,
-  limitKeys: job.limitKeys,
-  cost: job.cost,
-  orderingKey: job.orderingKey,
-  orderingPolicy: job.orderingPolicy,
-  requiredLabels: job.requiredLabels,
-  preferredLabels: job.preferredLabels,
-  slots: job.slots,
-  // What the cluster wrote there is about the old job.
-  metadata: Object.fromEntries(Object.entries(job.metadata ?? {}).filter(([key]) => !key.startsWith('muster-'))),
-  backoff: job.backoff,
-  attemptTimeout: job.attemptTimeout,
-  expiresIn: job.expiresIn,
-  heartbeatTimeout: job.heartbeatTimeout,
-});
-
 /** A new job, if wanted like another one. */
 export const enqueue = (model?: Job): void => {
-  const { data: bytes, json, contentType, encoding, storedBytes } = model?.payload ?? {};
-  const original = json !== undefined ? textPayload(jsonSource(json), contentType) : bytes ? { data: bytes, contentType, encoding } : undefined;
-  const unreadable = !original && (model?.dataWithheld || storedBytes);
+  const { data: bytes, json, contentType } = model?.payload ?? {};
   // However often the button is pressed while the answers get lost, there is one job.
   const id = newId();
   ask({
     title: model ? 'Enqueue a copy' : 'Enqueue a job',
-    text: model && `The copy has the same options as this job, except for the unique key, idempotency key, start time and deadline.${unreadable ? ' The payload could not be read, so it is not copied.' : ''}`,
+    text: model && 'The copy has the same options as this job, except for the unique key, idempotency key and start time.',
     button: 'Enqueue',
     fields: [
       { name: 'kind', label: 'Kind', value: model?.kind },
@@ -474,9 +452,11 @@ export const enqueue = (model?: Job): void => {
     ],
     run: ({ kind, queue, priority }, edits) =>
       act(async () => {
-        const payload = 'payload' in edits ? typedPayload(edits.payload, contentType) : original;
-        const job = { ...(model && like(model)), id, kind, queue, priority: `PRIORITY_${priority?.toUpperCase()}`, payload };
-        const answer = await write<{ job: { id: string } }>('JobService/Enqueue', { job });
+        const payload = 'payload' in edits ? (typedPayload(edits.payload, contentType) ?? {}) : undefined;
+        const job = { kind, queue, priority: `PRIORITY_${priority?.toUpperCase()}`, payload };
+        const answer = await (model
+          ? write<{ job: { id: string } }>('ReplayService/CopyJob', { ...job, id: model.id, newId: id })
+          : write<{ job: { id: string } }>('JobService/Enqueue', { job: { ...job, id } }));
         go(address('job', { id: answer.job.id }));
         return 'Job enqueued.';
       }),

@@ -2058,6 +2058,19 @@ export type DebugKind = {
 
 export type StatsDimension = "STATS_DIMENSION_UNSPECIFIED" | "STATS_DIMENSION_TENANT" | "STATS_DIMENSION_QUEUE" | "STATS_DIMENSION_KIND";
 
+export type CopyJobRequest = {
+  id?: string;
+  newId?: string;
+  kind?: string;
+  queue?: string;
+  priority?: Priority;
+  payload?: Payload;
+};
+
+export type CopyJobResponse = {
+  job?: Enqueued;
+};
+
 export type ReplayJobsRequest = {
   ids?: string[];
 };
@@ -2077,6 +2090,7 @@ export type StartReplayRequest = {
   jobs?: EndedJobs;
   rate?: RateLimit;
   limit?: string;
+  includeOlder?: boolean;
 };
 
 export type StartReplayResponse = {
@@ -2498,6 +2512,19 @@ export type WorkerHello = {
   slots?: number;
   messageBytesMax?: number;
   confirmsStarts?: boolean;
+  reconnectGrace?: Duration;
+  resume?: WorkerResume;
+};
+
+export type WorkerResume = {
+  token?: string;
+  sequence?: number;
+  leases?: HeldLease[];
+};
+
+export type HeldLease = {
+  jobId?: string;
+  fence?: string;
 };
 
 export type WorkerKind = {
@@ -2594,6 +2621,8 @@ export type WorkerWelcome = {
   sessionId?: string;
   nodeId?: string;
   sessionTtl?: Duration;
+  resumeToken?: string;
+  resumed?: boolean;
 };
 
 export type NodeFrame = {

@@ -30,6 +30,9 @@ pub struct ReplayArgs {
     /// Replay at most this many: the newest jobs without an ordering or unique key, then the earliest with one
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..), conflicts_with = "ids")]
     limit: Option<u64>,
+    /// Also replay the older jobs of each unique key; use --rate so that the key is free for each
+    #[arg(long, conflicts_with = "ids")]
+    include_older: bool,
     /// Only count the matching jobs
     #[arg(long, conflicts_with = "ids")]
     dry_run: bool,
@@ -89,7 +92,8 @@ pub(super) async fn run(run: &Run, args: ReplayArgs) -> Result<(), Failure> {
         return by_id(run, &args.selection.ids).await;
     }
     let plan = run.client.plan_replay(&args.selection.into_search()).await;
-    let plan = plan.map_err(|error| Failure::new("count the jobs to replay", error))?;
+    let mut plan = plan.map_err(|error| Failure::new("count the jobs to replay", error))?;
+    plan.include_older = args.include_older;
     let jobs = args.limit.map_or(plan.jobs, |limit| plan.jobs.min(limit));
     if args.dry_run || jobs == 0 {
         let text = match jobs {

@@ -130,7 +130,7 @@ impl Api {
         // after that index.
         let searched = self.raft().read(|core| core.meta().applied);
         // This rule moves jobs to the second pass, where a leader that runs release 0.3 would not look for them.
-        let newest_only = what.replay && self.has(Feature::ReplayIsolation);
+        let newest_only = what.replay && !what.include_older && self.has(Feature::ReplayIsolation);
         let (store, redrive, mut taken) = (self.history().clone(), row.clone(), std::mem::take(sorting));
         let dir = self.raft().store().path().to_owned();
         let read = blocking(move || {

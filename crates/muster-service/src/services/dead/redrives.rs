@@ -67,6 +67,7 @@ impl Api {
             limit: request.limit,
             payload,
             replay: false,
+            include_older: false,
         };
         self.propose_admin(DeadCommand::Redrive(Box::new(redrive)).into(), caller)
             .await?;

@@ -44,6 +44,7 @@ impl Api {
             limit: request.limit,
             payload: None,
             replay: true,
+            include_older: request.include_older,
         };
         self.propose_admin(DeadCommand::Redrive(Box::new(replay)).into(), caller)
             .await?;

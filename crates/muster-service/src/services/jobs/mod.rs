@@ -1,6 +1,7 @@
 //! `JobService`: enqueues, reads, signals, cancels and redrives jobs.
 
 pub(crate) mod cancel;
+mod copy;
 pub(crate) mod enqueue;
 pub(crate) mod enqueue_stream;
 pub(crate) mod explain;

@@ -6,6 +6,8 @@ import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegen
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { EndedJobs, EndedJobsJson } from "./history_pb.js";
 import { file_muster_v1_history } from "./history_pb.js";
+import type { Enqueued, EnqueuedJson, Payload, PayloadJson, Priority, PriorityJson } from "./jobs_pb.js";
+import { file_muster_v1_jobs } from "./jobs_pb.js";
 import type { RateLimit, RateLimitJson } from "./limits_pb.js";
 import { file_muster_v1_limits } from "./limits_pb.js";
 import { file_muster_v1_rights } from "./rights_pb.js";
@@ -15,7 +17,111 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file muster/v1/replay.proto.
  */
 export const file_muster_v1_replay: GenFile = /*@__PURE__*/
-  fileDesc("ChZtdXN0ZXIvdjEvcmVwbGF5LnByb3RvEgltdXN0ZXIudjEiIAoRUmVwbGF5Sm9ic1JlcXVlc3QSCwoDaWRzGAEgAygJIjcKElJlcGxheUpvYnNSZXNwb25zZRIhCgRqb2JzGAEgAygLMhMubXVzdGVyLnYxLlJlcGxheWVkIkwKCFJlcGxheWVkEhMKC29yaWdpbmFsX2lkGAEgASgJEgoKAmlkGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIPCgdtZXNzYWdlGAQgASgJImsKElN0YXJ0UmVwbGF5UmVxdWVzdBIiCgRqb2JzGAEgASgLMhQubXVzdGVyLnYxLkVuZGVkSm9icxIiCgRyYXRlGAIgASgLMhQubXVzdGVyLnYxLlJhdGVMaW1pdBINCgVsaW1pdBgDIAEoBCIhChNTdGFydFJlcGxheVJlc3BvbnNlEgoKAmlkGAEgASgJMrQBCg1SZXBsYXlTZXJ2aWNlEk8KClJlcGxheUpvYnMSHC5tdXN0ZXIudjEuUmVwbGF5Sm9ic1JlcXVlc3QaHS5tdXN0ZXIudjEuUmVwbGF5Sm9ic1Jlc3BvbnNlIgTogSYGElIKC1N0YXJ0UmVwbGF5Eh0ubXVzdGVyLnYxLlN0YXJ0UmVwbGF5UmVxdWVzdBoeLm11c3Rlci52MS5TdGFydFJlcGxheVJlc3BvbnNlIgTogSYGYgZwcm90bzM", [file_muster_v1_history, file_muster_v1_limits, file_muster_v1_rights]);
+  fileDesc("ChZtdXN0ZXIvdjEvcmVwbGF5LnByb3RvEgltdXN0ZXIudjEilQEKDkNvcHlKb2JSZXF1ZXN0EgoKAmlkGAEgASgJEg4KBm5ld19pZBgCIAEoCRIMCgRraW5kGAMgASgJEg0KBXF1ZXVlGAQgASgJEiUKCHByaW9yaXR5GAUgASgOMhMubXVzdGVyLnYxLlByaW9yaXR5EiMKB3BheWxvYWQYBiABKAsyEi5tdXN0ZXIudjEuUGF5bG9hZCIzCg9Db3B5Sm9iUmVzcG9uc2USIAoDam9iGAEgASgLMhMubXVzdGVyLnYxLkVucXVldWVkIiAKEVJlcGxheUpvYnNSZXF1ZXN0EgsKA2lkcxgBIAMoCSI3ChJSZXBsYXlKb2JzUmVzcG9uc2USIQoEam9icxgBIAMoCzITLm11c3Rlci52MS5SZXBsYXllZCJMCghSZXBsYXllZBITCgtvcmlnaW5hbF9pZBgBIAEoCRIKCgJpZBgCIAEoCRIOCgZyZWFzb24YAyABKAkSDwoHbWVzc2FnZRgEIAEoCSKCAQoSU3RhcnRSZXBsYXlSZXF1ZXN0EiIKBGpvYnMYASABKAsyFC5tdXN0ZXIudjEuRW5kZWRKb2JzEiIKBHJhdGUYAiABKAsyFC5tdXN0ZXIudjEuUmF0ZUxpbWl0Eg0KBWxpbWl0GAMgASgEEhUKDWluY2x1ZGVfb2xkZXIYBCABKAgiIQoTU3RhcnRSZXBsYXlSZXNwb25zZRIKCgJpZBgBIAEoCTL8AQoNUmVwbGF5U2VydmljZRJPCgpSZXBsYXlKb2JzEhwubXVzdGVyLnYxLlJlcGxheUpvYnNSZXF1ZXN0Gh0ubXVzdGVyLnYxLlJlcGxheUpvYnNSZXNwb25zZSIE6IEmBhJSCgtTdGFydFJlcGxheRIdLm11c3Rlci52MS5TdGFydFJlcGxheVJlcXVlc3QaHi5tdXN0ZXIudjEuU3RhcnRSZXBsYXlSZXNwb25zZSIE6IEmBhJGCgdDb3B5Sm9iEhkubXVzdGVyLnYxLkNvcHlKb2JSZXF1ZXN0GhoubXVzdGVyLnYxLkNvcHlKb2JSZXNwb25zZSIE6IEmA2IGcHJvdG8z", [file_muster_v1_history, file_muster_v1_jobs, file_muster_v1_limits, file_muster_v1_rights]);
+
+/**
+ * @generated from message muster.v1.CopyJobRequest
+ */
+export type CopyJobRequest = Message<"muster.v1.CopyJobRequest"> & {
+  /**
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * @generated from field: string new_id = 2;
+   */
+  newId: string;
+
+  /**
+   * @generated from field: string kind = 3;
+   */
+  kind: string;
+
+  /**
+   * @generated from field: string queue = 4;
+   */
+  queue: string;
+
+  /**
+   * @generated from field: muster.v1.Priority priority = 5;
+   */
+  priority: Priority;
+
+  /**
+   * @generated from field: muster.v1.Payload payload = 6;
+   */
+  payload?: Payload | undefined;
+};
+
+/**
+ * @generated from message muster.v1.CopyJobRequest
+ */
+export type CopyJobRequestJson = {
+  /**
+   * @generated from field: string id = 1;
+   */
+  id?: string;
+
+  /**
+   * @generated from field: string new_id = 2;
+   */
+  newId?: string;
+
+  /**
+   * @generated from field: string kind = 3;
+   */
+  kind?: string;
+
+  /**
+   * @generated from field: string queue = 4;
+   */
+  queue?: string;
+
+  /**
+   * @generated from field: muster.v1.Priority priority = 5;
+   */
+  priority?: PriorityJson;
+
+  /**
+   * @generated from field: muster.v1.Payload payload = 6;
+   */
+  payload?: PayloadJson;
+};
+
+/**
+ * Describes the message muster.v1.CopyJobRequest.
+ * Use `create(CopyJobRequestSchema)` to create a new message.
+ */
+export const CopyJobRequestSchema: GenMessage<CopyJobRequest, {jsonType: CopyJobRequestJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_replay, 0);
+
+/**
+ * @generated from message muster.v1.CopyJobResponse
+ */
+export type CopyJobResponse = Message<"muster.v1.CopyJobResponse"> & {
+  /**
+   * @generated from field: muster.v1.Enqueued job = 1;
+   */
+  job?: Enqueued | undefined;
+};
+
+/**
+ * @generated from message muster.v1.CopyJobResponse
+ */
+export type CopyJobResponseJson = {
+  /**
+   * @generated from field: muster.v1.Enqueued job = 1;
+   */
+  job?: EnqueuedJson;
+};
+
+/**
+ * Describes the message muster.v1.CopyJobResponse.
+ * Use `create(CopyJobResponseSchema)` to create a new message.
+ */
+export const CopyJobResponseSchema: GenMessage<CopyJobResponse, {jsonType: CopyJobResponseJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_replay, 1);
 
 /**
  * @generated from message muster.v1.ReplayJobsRequest
@@ -42,7 +148,7 @@ export type ReplayJobsRequestJson = {
  * Use `create(ReplayJobsRequestSchema)` to create a new message.
  */
 export const ReplayJobsRequestSchema: GenMessage<ReplayJobsRequest, {jsonType: ReplayJobsRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_replay, 0);
+  messageDesc(file_muster_v1_replay, 2);
 
 /**
  * @generated from message muster.v1.ReplayJobsResponse
@@ -69,7 +175,7 @@ export type ReplayJobsResponseJson = {
  * Use `create(ReplayJobsResponseSchema)` to create a new message.
  */
 export const ReplayJobsResponseSchema: GenMessage<ReplayJobsResponse, {jsonType: ReplayJobsResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_replay, 1);
+  messageDesc(file_muster_v1_replay, 3);
 
 /**
  * @generated from message muster.v1.Replayed
@@ -126,7 +232,7 @@ export type ReplayedJson = {
  * Use `create(ReplayedSchema)` to create a new message.
  */
 export const ReplayedSchema: GenMessage<Replayed, {jsonType: ReplayedJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_replay, 2);
+  messageDesc(file_muster_v1_replay, 4);
 
 /**
  * @generated from message muster.v1.StartReplayRequest
@@ -146,6 +252,11 @@ export type StartReplayRequest = Message<"muster.v1.StartReplayRequest"> & {
    * @generated from field: uint64 limit = 3;
    */
   limit: bigint;
+
+  /**
+   * @generated from field: bool include_older = 4;
+   */
+  includeOlder: boolean;
 };
 
 /**
@@ -166,6 +277,11 @@ export type StartReplayRequestJson = {
    * @generated from field: uint64 limit = 3;
    */
   limit?: string;
+
+  /**
+   * @generated from field: bool include_older = 4;
+   */
+  includeOlder?: boolean;
 };
 
 /**
@@ -173,7 +289,7 @@ export type StartReplayRequestJson = {
  * Use `create(StartReplayRequestSchema)` to create a new message.
  */
 export const StartReplayRequestSchema: GenMessage<StartReplayRequest, {jsonType: StartReplayRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_replay, 3);
+  messageDesc(file_muster_v1_replay, 5);
 
 /**
  * @generated from message muster.v1.StartReplayResponse
@@ -200,7 +316,7 @@ export type StartReplayResponseJson = {
  * Use `create(StartReplayResponseSchema)` to create a new message.
  */
 export const StartReplayResponseSchema: GenMessage<StartReplayResponse, {jsonType: StartReplayResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_replay, 4);
+  messageDesc(file_muster_v1_replay, 6);
 
 /**
  * @generated from service muster.v1.ReplayService
@@ -221,6 +337,14 @@ export const ReplayService: GenService<{
     methodKind: "unary";
     input: typeof StartReplayRequestSchema;
     output: typeof StartReplayResponseSchema;
+  },
+  /**
+   * @generated from rpc muster.v1.ReplayService.CopyJob
+   */
+  copyJob: {
+    methodKind: "unary";
+    input: typeof CopyJobRequestSchema;
+    output: typeof CopyJobResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_muster_v1_replay, 0);
