@@ -52,7 +52,7 @@ class Worker:
 
     def take_outcomes(self):
         frame = pb.WorkerFrame()
-        self.pool.fill(frame, self.now)
+        self.pool.outgoing.fill(frame, self.now)
         return [(report.job_id, report.WhichOneof("outcome")) for report in frame.reports]
 
 

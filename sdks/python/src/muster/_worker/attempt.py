@@ -8,10 +8,12 @@ from .._notes import Notes
 from .._proto import workers_pb2 as pb
 from .._values import to_seconds
 from .processes import Process
+from .states import AttemptState
 
 
 class Attempt:
     __slots__ = (
+        "abandoned_at",
         "arrived_at",
         "confirmation",
         "fence",
@@ -23,10 +25,12 @@ class Attempt:
         "report",
         "session",
         "slots",
+        "state",
         "stop",
     )
 
     def __init__(self, job: pb.LeasedJob, session: object, now: float) -> None:
+        self.state: AttemptState = "waiting"
         self.job = job
         self.id = job.id
         self.fence = job.fence
@@ -38,8 +42,10 @@ class Attempt:
         self.process: Process | None = None
         #: The attempt's number on its process's board, or 0 if it has not been sent there.
         self.number = 0
+        #: The `ConfirmStart` call in flight. The attempt's report is not sent until it returns.
         self.confirmation: Future[None] | None = None
         self.stop: pb.StopAttempt.Reason | None = None
+        self.abandoned_at = 0.0
         self.notes: Notes | None = None
         self.report: pb.AttemptReport | None = None
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import logging
+import math
 import queue
 import threading
 import time
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import Any, Protocol
 
 import grpc
 
@@ -16,26 +16,38 @@ from .._connection import Connection
 from .._nodes import Channel, Node
 from .._ops import run
 from .._proto import workers_pb2 as pb
-from .._status import Failure, Verdict
+from .._status import Failure
 from .._values import to_seconds
 from .processes import Post
+from .states import SessionState
 
-log = logging.getLogger("muster")
 
-_OUTAGE_LOG_SECONDS = 60
+class Owner(Protocol):
+    """Receives the events of a session on the main loop."""
+
+    @property
+    def on_rejected(self) -> Callable[[Exception], None]: ...
+    def on_open_failed(self, session: Session, failure: Failure) -> None: ...
+    def on_welcome(self, session: Session) -> None: ...
+    def on_frame(self, session: Session, frame: pb.NodeFrame) -> None: ...
+    def on_end(self, session: Session, failure: Failure | None) -> None: ...
 
 
 class Session:
-    """Its threads only post events. Apart from `alive_at`, its state belongs to the supervisor's main loop."""
+    """After the welcome, its threads only post events and set `alive_at`. The rest belongs to the main loop."""
 
-    def __init__(self, connection: Connection, node: Node, channel: Channel, post: Post) -> None:
+    # Selected while the session is opening.
+    node: Node
+    _channel: Channel
+
+    def __init__(self, connection: Connection, post: Post, owner: Owner) -> None:
         self._connection = connection
-        self._channel = channel
+        self._owner = owner
         self._post = post
         self._requests: queue.SimpleQueue[pb.WorkRequest | None] = queue.SimpleQueue()
         self._closed = threading.Event()
         self._stream: Any = None
-        self.node = node
+        self.state: SessionState = "opening"
         self.ttl = 0.0
         #: The last time at which the node was certainly in contact with the cluster.
         self.alive_at = self.sent_at = time.monotonic()
@@ -46,47 +58,73 @@ class Session:
         #: The fences of the abandoned attempts that the node has received.
         self.abandoned: list[int] = []
         self.quiet = False
-        self.said_bye = False
 
     @property
-    def leases_until(self) -> float:
-        return self.alive_at + self.ttl
+    def deadline(self) -> float:
+        """The time from which the cluster may reassign the session's jobs."""
+        return math.inf if self.state == "opening" else self.alive_at + self.ttl
 
-    def open(self, hello: pb.WorkerHello) -> Failure | None:
+    @property
+    def heartbeat_at(self) -> float:
+        # The protocol requires a frame every third of the TTL. A quarter leaves a margin for scheduling delays.
+        return self.sent_at + self.ttl / 4
+
+    def open(self, hello: pb.WorkerHello) -> None:
+        threading.Thread(target=self._run, args=(hello,), daemon=True).start()
+
+    def _run(self, hello: pb.WorkerHello) -> None:
+        try:
+            failure = self._connect(hello)
+            if failure:
+                return self._post(self._owner.on_open_failed, self, failure)
+            threading.Thread(target=self._poll, daemon=True).start()
+        except Exception as error:
+            return self._post(self._owner.on_rejected, error)
+        self._post(self._owner.on_welcome, self)
+        self._read()
+
+    def _connect(self, hello: pb.WorkerHello) -> Failure | None:
+        nodes = self._connection.nodes
+        connected = run(nodes.connect(time.monotonic() + self._connection.config.timeout))
+        if isinstance(connected, Failure):
+            return connected
+        self.node, self._channel = connected
+        failure = self._greet(hello)
+        if failure:
+            nodes.failed(self.node, failure, failure.retry_after or 0)
+        else:
+            nodes.succeeded(self.node)
+        return failure
+
+    def _greet(self, hello: pb.WorkerHello) -> Failure | None:
         """Sends the hello and blocks until the welcome arrives."""
         config = self._connection.config
         method = self._channel.method(pb.WorkRequest, pb.WorkResponse)
         self._stream = method(self._outgoing(hello), metadata=config.metadata())
+        if self._closed.is_set():
+            self._stream.cancel()
         timer = threading.Timer(config.attempt_timeout, self._stream.cancel)
         timer.daemon = True
         timer.start()
         try:
             response = next(self._stream, None)
         except grpc.RpcError as error:
-            self.close()
             if error.code() is grpc.StatusCode.CANCELLED:
                 return _status.silent(self.node.address)
             return _status.of_rpc(error, self.node.address)
         finally:
             timer.cancel()
         if response is None or not response.HasField("welcome"):
-            self.close()
             return _status.unreachable(f"the first frame from {self.node.address} is not a welcome")
         self.ttl = to_seconds(response.welcome.session_ttl) or to_seconds(hello.session_ttl)
         self.alive_at = time.monotonic()
         return None
 
-    def start(
-        self, on_frame: Callable[[Session, pb.NodeFrame], None], on_end: Callable[[Session, Failure | None], None]
-    ) -> None:
-        threading.Thread(target=self._read, args=(on_frame, on_end), daemon=True).start()
-        threading.Thread(target=self._poll, daemon=True).start()
-
     def send(self, frame: pb.WorkerFrame) -> None:
         self.writable = False
         self.sent_at = time.monotonic()
         self.credits += frame.credits
-        self.quiet, self.said_bye = frame.quiet, frame.bye
+        self.quiet = frame.quiet
         self._requests.put(pb.WorkRequest(work=frame))
         if frame.bye:
             self._requests.put(None)
@@ -94,7 +132,8 @@ class Session:
     def close(self) -> None:
         self._closed.set()
         self._requests.put(None)
-        self._stream.cancel()
+        if self._stream is not None:
+            self._stream.cancel()
 
     def _outgoing(self, hello: pb.WorkerHello) -> Iterator[pb.WorkRequest]:
         yield pb.WorkRequest(hello=hello)
@@ -102,21 +141,21 @@ class Session:
             yield request
             self._post(setattr, self, "writable", True)
 
-    def _read(self, on_frame: Callable[..., None], on_end: Callable[..., None]) -> None:
+    def _read(self) -> None:
         failure = None
         try:
             for response in self._stream:
                 self.alive_at = time.monotonic()
-                self._post(on_frame, self, response.work)
+                self._post(self._owner.on_frame, self, response.work)
         except grpc.RpcError as error:
             failure = _status.of_rpc(error, self.node.address)
-        self._post(on_end, self, failure)
+        self._post(self._owner.on_end, self, failure)
 
     def _poll(self) -> None:
         """Requests the status of a silent node, because a connection can appear healthy when it is not."""
         nodes, interval, asked_at = self._connection.nodes, self.ttl / 3, 0.0
         while not self._closed.wait(max(self.alive_at, asked_at) + interval - time.monotonic()):
-            if self.said_bye:
+            if self.state == "closing":
                 return
             if time.monotonic() < self.alive_at + interval:
                 continue
@@ -127,31 +166,6 @@ class Session:
                 continue
             has_leader = not isinstance(status, Failure) and status.leader_id
             # A cluster without a leader revokes no leases, but this node may just be cut off from the leader.
-            if has_leader or not run(nodes.has_leader_elsewhere(self.node, min(1, interval / 2))):
+            is_alive = has_leader or not run(nodes.has_leader_elsewhere(self.node, min(1, interval / 2)))
+            if is_alive and not self._closed.is_set():
                 self.alive_at = max(self.alive_at, asked_at)
-
-
-def open_session(connection: Connection, hello: pb.WorkerHello, post: Post, stop: threading.Event) -> Session | None:
-    """Tries all nodes until one accepts the worker or `stop` is set. Raises `NotDone` if the cluster rejects it."""
-    nodes = connection.nodes
-    # An election is shorter than this, and is not worth a warning.
-    log_at = time.monotonic() + 2
-    while not stop.is_set():
-        connected = run(nodes.connect(time.monotonic() + connection.config.timeout))
-        if isinstance(connected, Failure):
-            failure = connected
-        else:
-            session = Session(connection, *connected, post)
-            rejection = session.open(hello)
-            if rejection is None:
-                nodes.succeeded(session.node)
-                return session
-            failure = rejection
-            # A session that took long to open can expire first. That is not a rejection of the worker.
-            if failure.verdict is Verdict.REJECTED and failure.reason != "SESSION_CLOSED":
-                raise failure.error(False)
-            nodes.failed(session.node, failure, failure.retry_after or 0)
-        if time.monotonic() >= log_at:
-            log_at = time.monotonic() + _OUTAGE_LOG_SECONDS
-            log.warning("Cannot open a session; retrying: %s", failure.message)
-    return None

@@ -29,8 +29,8 @@ class Watchdog:
         """Runs once per `BEAT_SECONDS`."""
         self._pool.hand_back_overdue(now)
         overdue: dict[Process | None, list[Attempt]] = {}
-        for attempt, since in self._pool.abandoned.items():
-            if now >= since + self._grace:
+        for attempt in self._pool.attempts("abandoned"):
+            if now >= attempt.abandoned_at + self._grace:
                 overdue.setdefault(attempt.process, []).append(attempt)
         for process in list(self._processes.all):
             if process.killed:
@@ -96,7 +96,7 @@ class Watchdog:
             log.warning("Handler process %d is blocked while running %s", process.pid, jobs)
         if len(started) < len(attempts):
             process.withdraw()
-        reaching_timeout = any(attempt.has_started and attempt not in self._pool.abandoned for attempt in expiring)
+        reaching_timeout = any(attempt.has_started and attempt.state == "running" for attempt in expiring)
         if reaching_timeout or has_overdue or (not started and process.silence >= max(self._grace, _BLOCKED_SECONDS)):
             process.withdraw()
             process.kill(f"was killed because its event loop or interpreter was blocked for {process.silence:.0f} s")

@@ -121,8 +121,7 @@ class LocalWorker(Supervisor):
         callbacks = (self._on_process_frame, self._on_process_exit, self._on_start_error)
         return _SingleProcess(create, *callbacks, self._plan.limits)
 
-    def _on_session_open(self, session: Any) -> None:
-        super()._on_session_open(session)
+    def _on_session_open(self) -> None:
         self._settled.set()
 
     def _check_processes(self, now: float) -> None:

@@ -1,0 +1,71 @@
+"""Queues reports and notes, and divides them into frames."""
+
+from __future__ import annotations
+
+import math
+from collections import OrderedDict
+
+from .._proto import workers_pb2 as pb
+from .attempt import Attempt
+
+# A node accepts frames of up to 20 MiB. A larger frame would end the session, and then be resent on the next one.
+_REPORT_BYTES_MAX = 8 << 20
+_NOTE_BYTES_MAX = 3 << 20
+_REPORTS_MAX = 10_000
+_NOTE_INTERVAL = 1
+
+
+class Outgoing:
+    def __init__(self) -> None:
+        self._reports: OrderedDict[int, Attempt] = OrderedDict()
+        self._notes: OrderedDict[int, Attempt] = OrderedDict()
+        self._notes_at = 0.0
+
+    @property
+    def due_at(self) -> float:
+        return 0 if self._reports else self._notes_at if self._notes else math.inf
+
+    def queue_report(self, attempt: Attempt) -> None:
+        if attempt.confirmation is None:
+            self._reports[attempt.fence] = attempt
+
+    def withhold_report(self, attempt: Attempt) -> None:
+        del self._reports[attempt.fence]
+
+    def queue_notes(self, attempt: Attempt) -> None:
+        self._notes[attempt.fence] = attempt
+
+    def discard(self, attempt: Attempt) -> None:
+        self._reports.pop(attempt.fence, None)
+        self._notes.pop(attempt.fence, None)
+
+    def fill(self, frame: pb.WorkerFrame, now: float) -> None:
+        """Adds the reports that fit, each with its last note, and a round of other notes if one is due."""
+        size = 0
+        reports: list[pb.AttemptReport] = []
+        while self._reports and len(reports) < _REPORTS_MAX:
+            attempt = next(iter(self._reports.values()))
+            assert attempt.report is not None
+            size += attempt.report.ByteSize()
+            # A report with many children can exceed the limit on its own.
+            if reports and size > _REPORT_BYTES_MAX:
+                break
+            del self._reports[attempt.fence]
+            reports.append(attempt.report)
+            if attempt.fence in self._notes:
+                size += self._add_note(frame, self._notes.pop(attempt.fence))
+        frame.reports.extend(reports)
+        if self._notes and now >= self._notes_at:
+            # The oldest notes go first, so attempts that log a lot cannot starve the others.
+            size = 0
+            while self._notes and size < _NOTE_BYTES_MAX:
+                size += self._add_note(frame, self._notes.popitem(last=False)[1])
+            if not self._notes:
+                self._notes_at = now + _NOTE_INTERVAL
+
+    @staticmethod
+    def _add_note(frame: pb.WorkerFrame, attempt: Attempt) -> int:
+        assert attempt.notes is not None
+        note = attempt.notes.take(attempt.id, attempt.fence)
+        frame.notes.append(note)
+        return note.ByteSize()
