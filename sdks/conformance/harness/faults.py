@@ -58,8 +58,17 @@ class Rejection(Exception):
         return jobs_pb2.ItemError(code=grpc.StatusCode[self.code].value[0], reason=self.reason, retry_after=delay)
 
 
+class ProxyError(Rejection):
+    """An error without the cluster's details. gRPC libraries map a proxy's HTTP status to such an error."""
+
+    def _details(self) -> list[Any]:
+        return []
+
+
 Fault: TypeAlias = Loss | Rejection
 
+BAD_GATEWAY = ProxyError("UNAVAILABLE", "Bad Gateway")
+TOO_LARGE = ProxyError("UNKNOWN", "Content Too Large")
 NO_LEADER = Rejection("UNAVAILABLE", "NO_LEADER")
 LEASE_LOST = Rejection("FAILED_PRECONDITION", "LEASE_LOST")
 SESSION_CLOSED = Rejection("FAILED_PRECONDITION", "SESSION_CLOSED")

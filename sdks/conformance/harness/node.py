@@ -19,6 +19,7 @@ from .faults import Fault, Loss, Rejection
 from .listener import Listener
 from .session import Session
 
+RESUME_TOKEN = b"secret-resume-token"
 _MESSAGE_BYTES_MAX = 20 << 20
 
 
@@ -53,6 +54,8 @@ class Node(grpc.GenericRpcHandler):
         self.status = admin_pb2.GetStatusResponse(cluster_id="scripted", node_id=node_id, leader_id=1)
         #: The TTL in the next welcome, in seconds. The default is too long to elapse during a test.
         self.session_ttl = 600
+        #: Whether the node issues resume tokens, unlike release 0.4, and accepts them, unlike feature level 5.
+        self.issues_tokens = self.resumes = True
         #: The response to every accepted `ConfirmStart`.
         self.confirmation = pb.ConfirmStartResponse()
         #: The steps that `OpenSteps` reports as complete. Every other wait that it opens is pending.
@@ -163,6 +166,9 @@ class Node(grpc.GenericRpcHandler):
         self.sessions.append(session)
         threading.Thread(target=session.receive, args=(requests,), daemon=True).start()
         welcome = pb.WorkerWelcome(node_id=self.status.node_id, session_ttl={"seconds": self.session_ttl})
+        if self.issues_tokens and session.hello.reconnect_grace.ToNanoseconds():
+            welcome.resume_token = RESUME_TOKEN
+            welcome.resumed = self.resumes and session.hello.resume.token == RESUME_TOKEN
         yield pb.WorkResponse(welcome=welcome).SerializeToString()
         while isinstance(item := session.outgoing.get(), pb.NodeFrame):
             yield pb.WorkResponse(work=item).SerializeToString()

@@ -81,6 +81,9 @@ class Program:
     def enqueue(self, **request: object) -> Event:
         return self.outcome(self.submit(**request))
 
+    def log(self) -> str:
+        return self._log.read_text(errors="replace")
+
     def exit_status(self) -> int:
         return self.process.wait(TIMEOUT)
 
@@ -94,4 +97,4 @@ class Program:
         self.process.kill()
         self.process.wait()
         self.process.stdin.close()
-        print(*self.events[-20:], self._log.read_text(errors="replace")[-4000:], sep="\n")
+        print(*self.events[-20:], self.log()[-4000:], sep="\n")

@@ -22,6 +22,7 @@ class Session:
         self.hello = hello
         self.tenant = tenant
         self.acknowledges = True
+        self.has_ended = False
         self.frames: list[pb.WorkerFrame] = []
         self.arrivals: list[float] = []
         #: Frames to send. A rejection or `None` ends the stream.
@@ -36,6 +37,7 @@ class Session:
                 self.frames.append(request.work)
                 if request.work.bye:
                     break
+        self.has_ended = True
         self.outgoing.put(None)
 
     def send(self, **frame: Any) -> None:

@@ -17,6 +17,7 @@ from muster_harness import TIMEOUT, Cluster
 def pytest_addoption(parser):
     parser.addoption("--program", action="append", default=[], metavar="NAME=COMMAND", help="a client's test program")
     parser.addoption("--outage", type=float, default=60, metavar="SECONDS", help="the soak test's cluster outage")
+    parser.addoption("--job-seconds", type=int, default=180, metavar="SECONDS", help="the duration of long jobs")
 
 
 def configured_programs(config):
@@ -91,6 +92,7 @@ def start_program(tmp_path, request):
         prefetch=0,
         drain=600,
         grace=600,
+        reconnect_grace=0,
         health=None,
         echo=False,
         timeout=TIMEOUT,
@@ -102,6 +104,7 @@ def start_program(tmp_path, request):
             "CONFORMANCE_PREFETCH": str(prefetch),
             "CONFORMANCE_DRAIN": str(drain),
             "CONFORMANCE_GRACE": str(grace),
+            "CONFORMANCE_RECONNECT_GRACE": str(reconnect_grace),
             "CONFORMANCE_TIMEOUT": str(timeout),
         }
         if keyring:

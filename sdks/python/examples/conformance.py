@@ -197,6 +197,7 @@ def work() -> None:
         concurrency=int(os.environ["CONFORMANCE_SLOTS"]),
         prefetch=int(os.environ["CONFORMANCE_PREFETCH"]),
         drain=int(os.environ["CONFORMANCE_DRAIN"]),
+        reconnect_grace=int(os.environ["CONFORMANCE_RECONNECT_GRACE"]),
         stop_grace=float(os.environ["CONFORMANCE_GRACE"]),
         health_address=os.environ.get("CONFORMANCE_HEALTH") or None,
         capture_logs=False,

@@ -50,7 +50,9 @@ def start_worker(app, cluster, queue, tmp_path):
         def start(*arguments, **variables):
             variables = {"MUSTER_ADDRESS": cluster.address, **variables}
             return stack.enter_context(
-                WorkerProcess(tmp_path, "-q", queue, "--session-ttl=2m", *arguments, **variables)
+                WorkerProcess(
+                    tmp_path, "-q", queue, "--session-ttl=2m", "--reconnect-grace=0s", *arguments, **variables
+                )
             )
 
         yield start

@@ -28,7 +28,12 @@ SESSION_CLOSED = Failure(Verdict.REJECTED, "FAILED_PRECONDITION", "SESSION_CLOSE
     ("transition", "state_type", "event_type", "rows"),
     [
         (states.attempt_transition, states.AttemptState, states.AttemptEvent, TABLE["attempt"]),
-        (states.session_transition, states.SessionState, states.SessionEvent, TABLE["session"]),
+        (
+            states.session_transition,
+            states.SessionState,
+            states.SessionEvent,
+            TABLE["session"] + TABLE["session_resumption"],
+        ),
     ],
     ids=["attempt", "session"],
 )
@@ -44,7 +49,8 @@ def ignore(*_, **__):
 class Simulation:
     """Plays the nodes, the handler processes and the clock."""
 
-    def __init__(self, seed, monkeypatch):
+    def __init__(self, seed, grace, monkeypatch):
+        self.grace = grace
         self.random, self.now = random.Random(seed), 1
         self.jobs, self.streams, self.confirmations = [], [], []
         # By fence: the running handlers with their processes, and the reports that a node has received.
@@ -54,10 +60,13 @@ class Simulation:
         self.processes.maintain(1, False)
         self.pool = pool.Pool(jobs.app, SLOTS, PREFETCH, self.processes, self)
         connection = SimpleNamespace(nodes=SimpleNamespace(failed=ignore))
-        self.sessions = sessions.Sessions(connection, pb.WorkerHello(), self.pool, None, ignore, None)
+        self.sessions = sessions.Sessions(
+            connection, pb.WorkerHello(reconnect_grace={"seconds": grace}), self.pool, None, ignore, None
+        )
         end_lease = self.pool._end_lease
         self.pool._end_lease = lambda attempt: (self.ends.update([attempt.fence]), end_lease(attempt))
         monkeypatch.setattr(session.Session, "open", lambda stream, hello: self.on_hello(stream, hello))
+        monkeypatch.setattr(sessions, "random", self.random)
         for module in (pool, session, sessions):
             monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: self.now))
 
@@ -67,6 +76,8 @@ class Simulation:
 
     def on_hello(self, stream, hello):
         stream.node, stream.unacknowledged = SimpleNamespace(address="node"), []
+        stream.hello = hello
+        assert {lease.fence for lease in hello.resume.leases}.isdisjoint(self.ends)
         self.streams.append(stream)
 
     def some(self, items):
@@ -82,7 +93,16 @@ class Simulation:
     def welcome(self):
         if stream := self.sessions.find("opening"):
             stream.ttl, stream.alive_at = TTL, self.now
+            stream.welcome.resume_token = b"token" if self.grace else b""
+            stream.welcome.resumed = stream.hello.HasField("resume") and self.random.random() < 0.8
             self.sessions.on_welcome(stream)
+            if stream.welcome.resumed:
+                self.step()
+                listed = {lease.fence for lease in stream.hello.resume.leases}
+                unreported = self.pool.attempts(*states.UNREPORTED)
+                assert all(attempt.fence in listed and attempt.session is stream for attempt in unreported)
+                assert listed & self.ends.keys() <= self.reports.keys(), "a moved lease is stranded"
+                assert self.connected() == [stream]
 
     def lease(self):
         for stream in self.some([stream for stream in self.connected() if stream.credits]):
@@ -137,6 +157,10 @@ class Simulation:
         for stream in self.some(self.streams[-2:]):
             (self.sessions.on_open_failed if stream.state == "opening" else self.sessions.on_end)(stream, failure)
 
+    def heartbeat(self):
+        for stream in self.connected():
+            self.deliver(stream)
+
     def drain_node(self):
         for stream in self.some(self.connected()):
             self.deliver(stream, go_elsewhere=True)
@@ -173,16 +197,21 @@ class Simulation:
     def run(self):
         progress = [self.welcome, self.load, self.respond_to_confirmation, self.finish, self.reap, self.acknowledge]
         faults = [self.stop, self.crash, self.break_stream, self.drain_node, self.advance, self.hand_back]
-        for event in self.random.choices(2 * progress + faults + 6 * [self.lease], k=400) + 30 * progress:
+        for event in self.random.choices(2 * progress + faults + 6 * [self.lease], k=400) + 30 * [
+            self.heartbeat,
+            *progress,
+        ]:
+            self.now += 0.01
             event()
             self.step()
 
 
-def test_each_lease_ends_once_and_no_slot_leaks(monkeypatch):
+@pytest.mark.parametrize("grace", [0, 5])
+def test_each_lease_ends_once_and_no_slot_leaks(grace, monkeypatch):
     monkeypatch.setattr(pool.log, "disabled", True)
-    for seed in range(60):
+    for seed in range(40):
         print(f"seed {seed}")
-        simulation = Simulation(seed, monkeypatch)
+        simulation = Simulation(seed, grace, monkeypatch)
         simulation.run()
         assert simulation.starts
         assert simulation.ends == {job.fence: 1 for job in simulation.jobs}

@@ -171,3 +171,9 @@ def test_invalid_build(monkeypatch):
     monkeypatch.setenv("MUSTER_BUILD", "x" * 129)
     with pytest.raises(muster.InvalidArgument, match=r"^MUSTER_BUILD: expected"):
         muster.Worker("jobs:app")
+
+
+@pytest.mark.parametrize("grace", [-1, "11m"])
+def test_reconnect_grace_is_validated(grace):
+    with pytest.raises(muster.InvalidArgument, match="reconnect_grace"):
+        muster.Worker("jobs:app", reconnect_grace=grace)

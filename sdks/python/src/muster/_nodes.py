@@ -101,10 +101,10 @@ class Nodes:
                 return node, 0
         return self._current if self._current in free else min(free, key=lambda node: node.failures), 0
 
-    def connect(self, deadline: float) -> Op[tuple[Node, Channel] | Failure]:
+    def connect(self, deadline: float, backs_off: bool = True) -> Op[tuple[Node, Channel] | Failure]:
         """Selects a node and verifies a new connection with `GetStatus`. On failure, nothing else was sent."""
         node, wait = self.pick()
-        if wait:
+        if wait and backs_off:
             yield max(0, min(wait, deadline - time.monotonic()))
         channel = node.channel
         if channel and time.monotonic() < self._refresh_at:

@@ -20,7 +20,8 @@ def run_until_finished(cluster, queue, directory, handles):
         while unfinished:
             assert time.monotonic() < deadline, f"{len(unfinished)} jobs did not finish"
             if worker is None or worker.process.poll() is not None:
-                worker = WorkerProcess(directory, "-q", queue, target="crash_jobs:app", MUSTER_ADDRESS=cluster.address)
+                arguments = ("-q", queue, "--reconnect-grace=0s")
+                worker = WorkerProcess(directory, *arguments, target="crash_jobs:app", MUSTER_ADDRESS=cluster.address)
                 stack.enter_context(worker)
             with contextlib.suppress(TimeoutError):
                 finished.append(unfinished[0].wait(1))

@@ -41,7 +41,7 @@ with django_environment():
 
 import shop_tasks as shop  # noqa: E402
 
-COMMAND = ["-m", "django", "muster_worker", "--session-ttl=2m"]
+COMMAND = ["-m", "django", "muster_worker", "--session-ttl=2m", "--reconnect-grace=0s"]
 
 
 def start_worker(cluster, *arguments, **variables):

@@ -9,6 +9,7 @@ _OPTIONS = {
     "health_address": ("HOST:PORT", str, "serve GET /live and /ready for health checks"),
     "max_jobs_per_process": ("N", int, "replace a handler process after this many jobs"),
     "max_memory_per_process": ("SIZE", str, "replace a handler process that uses more memory, such as 512MiB"),
+    "reconnect_grace": ("DURATION", str, "how long jobs survive a broken connection (default: 5s)"),
     "stop_grace": ("DURATION", str, "how long a handler may outlive its lease or timeout (default: 10s)"),
 }
 PROCESS_OPTIONS = (*_OPTIONS, "reload")

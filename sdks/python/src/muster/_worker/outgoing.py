@@ -41,9 +41,9 @@ class Outgoing:
 
     def fill(self, frame: pb.WorkerFrame, now: float) -> None:
         """Adds the reports that fit, each with its last note, and a round of other notes if one is due."""
-        size = 0
+        size, count_max = 0, _REPORTS_MAX - len(frame.reports)
         reports: list[pb.AttemptReport] = []
-        while self._reports and len(reports) < _REPORTS_MAX:
+        while self._reports and len(reports) < count_max:
             attempt = next(iter(self._reports.values()))
             assert attempt.report is not None
             size += attempt.report.ByteSize()

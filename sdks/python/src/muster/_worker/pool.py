@@ -117,7 +117,7 @@ class Pool:
                 )
         return fences
 
-    def on_node_frame(self, frame: pb.NodeFrame, session: object) -> int:
+    def on_node_frame(self, frame: pb.NodeFrame, session: object, takes_jobs: bool = True) -> int:
         """Handles jobs, acknowledgements and stops. Returns the credits that the jobs used."""
         used, now = 0, time.monotonic()
         for job in frame.jobs:
@@ -131,13 +131,15 @@ class Pool:
             self._attempts[attempt.fence] = self._by_state["waiting"][attempt.fence] = attempt
             self._latest[attempt.id] = attempt
             self._free -= attempt.slots
-            if job.isolation == pb.ISOLATION_WORKER:
+            if not takes_jobs:
+                self._stop(attempt, SHUTDOWN)
+            elif job.isolation == pb.ISOLATION_WORKER:
                 self._exclusive.append(attempt)
         for ack in frame.acks:
             acknowledged = self._attempts.get(ack.fence)
             if acknowledged and acknowledged.state in UNACKNOWLEDGED:
                 self._handle(acknowledged, "acknowledge")
-                if ack.result == pb.ReportAck.RESULT_LEASE_LOST:
+                if ack.result == pb.ReportAck.RESULT_LEASE_LOST and acknowledged.number:
                     log.warning("Job %s lost its lease before its report arrived", acknowledged.id)
                 elif ack.state == jobs_pb2.JOB_STATE_DEAD:
                     log.error("Job %s (%s) is dead", acknowledged.id, acknowledged.job.kind)
@@ -307,6 +309,11 @@ class Pool:
         for attempt in self.attempts(*UNREPORTED):
             if attempt.session is session:
                 self._lose(attempt)
+
+    def move_leases(self, old: object, new: object) -> None:
+        for attempt in self._attempts.values():
+            if attempt.session is old:
+                attempt.session = new
 
     def _hand_back(self, attempts: Iterable[Attempt]) -> None:
         for attempt in list(attempts):

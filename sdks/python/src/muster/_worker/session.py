@@ -21,6 +21,9 @@ from .._values import to_seconds
 from .processes import Post
 from .states import SessionState
 
+# Proxies close streams that stay idle.
+_HEARTBEAT_SECONDS_MAX = 12
+
 
 class Owner(Protocol):
     """Receives the events of a session on the main loop."""
@@ -48,7 +51,11 @@ class Session:
         self._closed = threading.Event()
         self._stream: Any = None
         self.state: SessionState = "opening"
+        self.welcome = pb.WorkerWelcome()
         self.ttl = 0.0
+        self.grace_ends = 0.0
+        #: Reports for the first frame. They are never resent, because the next hello omits their leases.
+        self.handed_back: list[pb.AttemptReport] = []
         #: The last time at which the node was certainly in contact with the cluster.
         self.alive_at = self.sent_at = time.monotonic()
         #: Whether the previous frame has left. Reports that finish in the meantime share the next frame.
@@ -62,12 +69,16 @@ class Session:
     @property
     def deadline(self) -> float:
         """The time from which the cluster may reassign the session's jobs."""
-        return math.inf if self.state == "opening" else self.alive_at + self.ttl
+        return math.inf if self.state == "opening" else max(self.alive_at + self.ttl, self.grace_ends)
+
+    @property
+    def is_resumable(self) -> bool:
+        return bool(self.welcome.resume_token)
 
     @property
     def heartbeat_at(self) -> float:
         # The protocol requires a frame every third of the TTL. A quarter leaves a margin for scheduling delays.
-        return self.sent_at + self.ttl / 4
+        return self.sent_at + min(self.ttl / 4, _HEARTBEAT_SECONDS_MAX)
 
     def open(self, hello: pb.WorkerHello) -> None:
         threading.Thread(target=self._run, args=(hello,), daemon=True).start()
@@ -84,14 +95,16 @@ class Session:
         self._read()
 
     def _connect(self, hello: pb.WorkerHello) -> Failure | None:
-        nodes = self._connection.nodes
-        connected = run(nodes.connect(time.monotonic() + self._connection.config.timeout))
+        nodes, resumes = self._connection.nodes, hello.HasField("resume")
+        connected = run(nodes.connect(time.monotonic() + self._connection.config.timeout, backs_off=not resumes))
         if isinstance(connected, Failure):
             return connected
         self.node, self._channel = connected
         failure = self._greet(hello)
         if failure:
             nodes.failed(self.node, failure, failure.retry_after or 0)
+            if resumes:
+                self.release_channel()
         else:
             nodes.succeeded(self.node)
         return failure
@@ -116,6 +129,7 @@ class Session:
             timer.cancel()
         if response is None or not response.HasField("welcome"):
             return _status.unreachable(f"the first frame from {self.node.address} is not a welcome")
+        self.welcome = response.welcome
         self.ttl = to_seconds(response.welcome.session_ttl) or to_seconds(hello.session_ttl)
         self.alive_at = time.monotonic()
         return None
@@ -128,6 +142,10 @@ class Session:
         self._requests.put(pb.WorkRequest(work=frame))
         if frame.bye:
             self._requests.put(None)
+
+    def release_channel(self) -> None:
+        """Makes the next session use a new connection, which a load balancer may route to another node."""
+        self.node.channel = None
 
     def close(self) -> None:
         self._closed.set()

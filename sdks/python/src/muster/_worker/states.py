@@ -11,8 +11,8 @@ AttemptEffect: TypeAlias = Literal[
 ]
 
 SessionState: TypeAlias = Literal["opening", "active", "retiring", "closing", "disconnected", "closed"]
-SessionEvent: TypeAlias = Literal["welcome", "retire", "bye", "disconnect", "expire"]
-SessionEffect: TypeAlias = Literal["resend", "avoid_node", "close_stream", "lose_leases"]
+SessionEvent: TypeAlias = Literal["welcome", "retire", "bye", "disconnect", "expire", "interrupt", "supersede"]
+SessionEffect: TypeAlias = Literal["resend", "avoid_node", "close_stream", "lose_leases", "start_grace", "move_leases"]
 
 UNSTARTED: tuple[AttemptState, ...] = ("waiting", "confirming")
 UNREPORTED: tuple[AttemptState, ...] = (*UNSTARTED, "running")
@@ -56,7 +56,7 @@ def session_transition(state: SessionState, event: SessionEvent) -> tuple[Sessio
     match state, event:
         case "opening", "welcome":
             return "active", ("resend",)
-        case "opening", "disconnect" | "expire":
+        case "opening", "disconnect" | "expire" | "interrupt":
             return "closed", ("close_stream",)
         case "active", "retire":
             return "retiring", ("avoid_node",)
@@ -68,4 +68,10 @@ def session_transition(state: SessionState, event: SessionEvent) -> tuple[Sessio
             return "closed", ("close_stream", "lose_leases")
         case "disconnected", "expire":
             return "closed", ("lose_leases",)
+        case "active" | "retiring" | "closing", "interrupt":
+            return "disconnected", ("close_stream", "start_grace")
+        case "active" | "retiring" | "closing", "supersede":
+            return "closed", ("close_stream", "move_leases")
+        case "disconnected", "supersede":
+            return "closed", ("move_leases",)
     return state, ()

@@ -1,0 +1,34 @@
+"""Builds the hellos with which a worker moves its leases to a new session."""
+
+from __future__ import annotations
+
+from .._proto import workers_pb2 as pb
+from .._values import to_seconds
+from .attempt import Attempt
+
+
+class Resumption:
+    def __init__(self, hello: pb.WorkerHello) -> None:
+        self._hello = hello
+        self._sequence = 0
+        self._listed: list[Attempt] = []
+        self.grace = to_seconds(hello.reconnect_grace)
+        #: A secret, which must not be logged.
+        self.token = b""
+
+    def next_hello(self, held: list[Attempt]) -> pb.WorkerHello:
+        if not self.token:
+            return self._hello
+        self._sequence += 1
+        self._listed = held
+        leases = [pb.HeldLease(job_id=attempt.id, fence=attempt.fence) for attempt in held]
+        hello = pb.WorkerHello(resume=pb.WorkerResume(token=self.token, sequence=self._sequence, leases=leases))
+        hello.MergeFrom(self._hello)
+        return hello
+
+    def on_welcome(self, welcome: pb.WorkerWelcome) -> list[pb.AttemptReport]:
+        """Returns reports that hand back the moved leases which the worker has lost since its hello."""
+        self.token = welcome.resume_token or self.token
+        moved, self._listed = self._listed if welcome.resumed else [], []
+        lost = (attempt for attempt in moved if attempt.stop == pb.StopAttempt.REASON_LEASE_LOST)
+        return [pb.AttemptReport(job_id=attempt.id, fence=attempt.fence, preempted={}) for attempt in lost]
