@@ -101,6 +101,7 @@ has_chromium() {
 conda_client() { type -P micromamba || type -P mamba || type -P conda || type -P "${MAMBA_EXE:-${CONDA_EXE:-conda}}"; }
 has_conda() { conda_client; }
 has_prometheus() { command -v prometheus && command -v promtool; }
+has_haproxy() { haproxy -cc 'version_atleast(2.6)'; }
 # macOS has LibreSSL under this name, which lacks options that the tests use.
 has_openssl() { [[ $(openssl version) = OpenSSL* ]]; }
 # Root in an unprivileged container cannot mount file systems or create network namespaces.

@@ -40,7 +40,7 @@ system_packages() {
 may_install() { [ "${MUSTER_INSTALL:-}" != no ]; }
 system_can_install() { may_install && [ "$(id -u)" = 0 ] && [ -n "$(system_packages "$@")" ]; }
 conda_can_install() { may_install && has conda && [ -n "$(field tools "$1" 7)" ]; }
-can_unpack() { may_install && [[ $1 = *prometheus* ]] && has debian; }
+can_unpack() { may_install && [[ " prometheus nginx haproxy " = *" $1 "* ]] && has debian; }
 can_install() { system_can_install "$1" || conda_can_install "$1" || can_unpack "$1"; }
 
 # report_missing TOOL...: lists these missing tools, and the command for those that the user must install.
@@ -84,18 +84,24 @@ install_conda() {
     echo "$*" >"$dir/complete"
 }
 
-# Unpacks Debian's packages into the cache, because installing them would start a service that listens on all interfaces.
-unpack_prometheus() {
-  local package dir=$CACHE/prometheus
-  say "unpacking Prometheus into $dir"
+# unpack_service TOOL: unpacks Debian's package and its missing dependencies into the cache, because installing it would start a
+# service that listens on all interfaces.
+unpack_service() {
+  local package packages dir=$CACHE/$1
+  say "unpacking $(field tools "$1" 2) into $dir"
   [ "$(id -u)" != 0 ] || with_deadline apt-get update -qq || return
-  rm -rf "$dir"
-  mkdir -p "$dir"
+  packages=$(field tools "$1" 3)
   # Newer distributions have a separate package for promtool.
-  for package in prometheus promtool; do
-    [ -x "$dir/usr/bin/$package" ] ||
-      (cd "$dir" && with_deadline apt-get download -qq "$package" && dpkg-deb --extract "$package"_*.deb . && rm ./*.deb) || return
-  done
+  if [ "$1" = prometheus ] && [ -n "$(apt-cache search --names-only '^promtool$')" ]; then packages="$packages promtool"; fi
+  packages=$(apt-get install --simulate --reinstall --no-install-recommends $packages | awk '$1 == "Inst" { print $2 }') || return
+  rm -rf "$dir"
+  mkdir -p "$dir/usr/bin"
+  in_directory "$dir" with_deadline apt-get download -qq $packages || return
+  for package in "$dir"/*.deb; do dpkg-deb --extract "$package" "$dir" && rm "$package" || return; done
+  if [ -x "$dir/usr/sbin/$1" ]; then
+    printf '#!/bin/bash\nLD_LIBRARY_PATH=%q exec %q "$@"\n' "$dir/usr/lib/$(uname -m)-linux-gnu" "$dir/usr/sbin/$1" >"$dir/usr/bin/$1"
+    chmod +x "$dir/usr/bin/$1"
+  fi
   touch "$dir/usr/complete"
   use_cached_tools
 }
@@ -103,7 +109,7 @@ unpack_prometheus() {
 # Puts the cached tools first on the PATH, because the system's versions were missing or too old.
 use_cached_tools() {
   local marker dir
-  for marker in "$CACHE"/{conda/tool-*,prometheus/usr}/complete; do
+  for marker in "$CACHE"/{conda/tool-*,*/usr}/complete; do
     dir=${marker%/*}/bin
     if [ -e "$marker" ] && [[ :$PATH: != *:"$dir":* ]]; then PATH=$dir:$PATH; fi
   done
@@ -114,12 +120,14 @@ use_cached_tools() {
 
 # install_tools TOOL...: installs those of the missing tools that it can.
 install_tools() {
-  local tool tools
+  local tool tools packaged=
   tools=$(missing "$@")
-  if can_unpack "$tools" && unpack_prometheus; then tools=${tools/prometheus/}; fi
-  if system_can_install $tools; then
+  for tool in $tools; do
+    if can_unpack "$tool"; then unpack_service "$tool" || say "cannot unpack $tool"; else packaged="$packaged $tool"; fi
+  done
+  if system_can_install $packaged; then
     # shellcheck disable=SC2046 # One word per package.
-    install_packages $(system_packages $tools) || say "the package manager failed; its package lists may need an update"
+    install_packages $(system_packages $packaged) || say "the package manager failed; its package lists may need an update"
   fi
   for tool in $tools; do
     if ! has "$tool" && conda_can_install "$tool"; then
@@ -161,12 +169,14 @@ require_debian() {
   install_packages $packages
 }
 
-# python_environment FILE: sets VENV to a cached virtual environment with the requirements in FILE.
+# python_environment FILE [INTERPRETER]: sets VENV to a cached virtual environment with the requirements in FILE.
 python_environment() {
-  local python
-  install_tools python3.12
-  require python
-  python=$(find_python 11)
+  local python=${2:-}
+  if [ -z "$python" ]; then
+    install_tools python3.12
+    require python
+    python=$(find_python 11)
+  fi
   VENV=$CACHE/python-$({ "$python" -VV; cat "$1"; } | checksum)
   [ ! -e "$VENV/complete" ] || return 0
   say "installing the Python libraries in $VENV"
@@ -175,12 +185,12 @@ python_environment() {
   touch "$VENV/complete"
 }
 
-# use_python [FILE]: activates a Python environment, by default that of the tests and linters.
+# use_python [FILE [INTERPRETER]]: activates a Python environment, by default that of the tests and linters.
 use_python() {
   # The tests start many interpreters, which take several times as long without cached bytecode.
   unset PYTHONDONTWRITEBYTECODE
   export PYTHONPYCACHEPREFIX=$CACHE/bytecode PYTHONPATH=$ROOT/tests/harness MYPYPATH=$ROOT/tests/harness
-  python_environment "${1:-$ROOT/tests/requirements.txt}"
+  python_environment "${1:-$ROOT/tests/requirements.txt}" "${2:-}"
   PATH=$VENV/bin:$PATH
 }
 
