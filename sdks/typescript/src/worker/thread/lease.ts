@@ -1,11 +1,15 @@
 import type { LeasedJob } from "../../gen/muster/v1/workers_pb.js";
 import type { StopReason } from "../messages.js";
 import type { Notes } from "./notes.js";
+import type { HandlerProcess } from "./process.js";
 import type { Report } from "./report.js";
 import type { Session } from "./session.js";
+import type { AttemptState } from "./states.js";
 
 /** A job that the worker has received for one attempt. */
 export interface Lease {
+  /** Only `Pool.handle` changes the state. */
+  state: AttemptState;
   readonly job: LeasedJob;
   readonly session: Session;
   readonly slots: number;
@@ -14,9 +18,9 @@ export interface Lease {
   deadline: number;
   /** When the job is handed back if it has not been sent to a process, on the monotonic clock. */
   readonly startBy: number;
-  /** The state of a suspect's ConfirmStart call. */
-  confirmation?: "pending" | "done";
-  /** Set when the job is sent to its process. From then on, its handler may have started. */
+  /** The process in which the attempt occupies slots. It may still be loading. */
+  process?: HandlerProcess;
+  /** The job's position among the jobs that were sent to its process. */
   ticket?: number;
   stop?: StopReason;
   notes?: Notes;

@@ -1,4 +1,4 @@
-// The worker's leases, from their arrival until the cluster acknowledges their outcome.
+// The worker's attempts: turns messages into events of their state machine, and performs its effects.
 
 import { type Duration, durationMs } from "@bufbuild/protobuf/wkt";
 import type { JobFailure } from "../../client/info.js";
@@ -18,14 +18,16 @@ import type { Lease } from "./lease.js";
 import { Notes, type WireNote } from "./notes.js";
 import type { HandlerProcess, Processes } from "./process.js";
 import { toReport } from "./report.js";
-import { Scheduler, UNSTARTED } from "./scheduler.js";
+import { Scheduler, type SchedulerOwner } from "./scheduler.js";
 import type { Frame, Session } from "./session.js";
+import { type AttemptEffect, type AttemptEvent, attemptTransition, holdsLease, isUnstarted } from "./states.js";
 
 /** A node accepts frames of up to 20 MiB. A larger one would end the session and then be sent again. */
 const REPORT_BYTES_MAX = 8 << 20;
 const REPORTS_MAX = 10_000;
 const NOTE_BYTES_MAX = 2 << 20;
 const NOTE_INTERVAL = SECOND;
+const UNSTARTED: Outcome = { type: "unstarted" };
 
 /** Decoded bytes are views of their whole frame, which a message to the main thread would copy for each job. */
 function detachBytes(job: LeasedJob): void {
@@ -40,7 +42,7 @@ function timeLimit(timeLeft: Duration | undefined): Pick<Lease, "timeout" | "dea
   return { timeout, deadline: now() + timeout };
 }
 
-export class Pool {
+export class Pool implements SchedulerOwner {
   readonly scheduler: Scheduler;
   readonly stats: WorkerStats = {
     succeeded: 0,
@@ -53,15 +55,16 @@ export class Pool {
     leasesLost: 0,
     reconnects: 0,
   };
-  /** Leases that are neither lost nor acknowledged, by fence. */
-  readonly #leases = new Map<bigint, Lease>();
-  /** The newest of those for each job id. */
+  /** The attempts that are not `done`, by fence. */
+  readonly #attempts = new Map<bigint, Lease>();
+  /** The newest lease that the worker holds for each job id. */
   readonly #newest = new Map<string, Lease>();
   readonly #unsentReports = new Set<Lease>();
   readonly #unsentNotes = new Set<Lease>();
   /** The leases whose notes go out in the current round. Later notes wait for the next round, so no job starves. */
   #round: Lease[] = [];
   #roundAt = -Infinity;
+  #held = 0;
   #unacknowledged = 0;
   #accepting = true;
 
@@ -69,81 +72,92 @@ export class Pool {
   constructor(
     config: ThreadConfig,
     private readonly processes: Processes,
-    confirm: (lease: Lease) => void,
+    private readonly confirm: (lease: Lease) => void,
   ) {
-    this.scheduler = new Scheduler(config.concurrency, config.prefetch, processes, {
-      confirm,
-      report: (lease, outcome) => this.#report(lease, outcome),
-      isSettled: (lease) => !this.#leases.has(lease.job.fence),
-      hasUnacknowledgedReports: () => this.#unacknowledged > 0,
-    });
+    this.scheduler = new Scheduler(config.concurrency, config.prefetch, processes, this);
+  }
+
+  get hasUnacknowledgedReports(): boolean {
+    return this.#unacknowledged > 0;
   }
 
   /** Every lease has a report. */
   get isIdle(): boolean {
-    return this.#leases.size === this.#unacknowledged;
+    return this.#held === this.#unacknowledged;
   }
 
   /** Every report is acknowledged, and there are no other leases. */
   get isEmpty(): boolean {
-    return this.#leases.size === 0;
+    return this.#held === 0;
   }
 
   receive(session: Session, frame: NodeFrame): void {
     for (const ack of frame.acks) this.#acknowledge(ack);
     for (const job of frame.jobs) this.#arrive(session, job);
     for (const { fence, reason } of frame.stops) {
-      const lease = this.#leases.get(fence);
+      const lease = this.#attempts.get(fence);
       if (lease && reason === StopAttempt_Reason.CANCEL) this.stop(lease, "cancel");
       if (lease && reason === StopAttempt_Reason.LEASE_LOST) this.lose(lease);
     }
   }
 
-  /** Whether the lease is neither lost nor reported. */
-  isOpen(lease: Lease): boolean {
-    return !lease.report && this.#leases.get(lease.job.fence) === lease;
+  /** Applies an event, and returns whether it had an effect. `outcome` is used if the event causes a report. */
+  handle(lease: Lease, event: AttemptEvent, outcome: Outcome = UNSTARTED): boolean {
+    const { next, effects } = attemptTransition(lease.state, event);
+    lease.state = next;
+    if (next === "done") this.#attempts.delete(lease.job.fence);
+    for (const effect of effects) this.#perform(lease, effect, outcome);
+    return effects.length > 0;
   }
 
   confirmed(lease: Lease, timeLeft: Duration | undefined): void {
-    Object.assign(lease, timeLimit(timeLeft), { confirmation: "done" });
+    Object.assign(lease, timeLimit(timeLeft));
+    this.scheduler.confirmed(lease);
   }
 
   end(attempts: [bigint, Outcome][]): void {
-    for (const [fence, outcome] of attempts) this.scheduler.end(fence, outcome);
+    for (const [fence, outcome] of attempts) {
+      const lease = this.#attempts.get(fence);
+      if (lease) this.handle(lease, "finish", outcome);
+    }
   }
 
   /** Hands back the jobs that a blocked process had not started. */
   recalled(process: HandlerProcess, first: number, end: number): void {
-    for (const { job, ticket } of process.attempts) {
-      if (ticket !== undefined && !precedes(ticket, first) && precedes(ticket, end))
-        this.scheduler.end(job.fence, UNSTARTED);
+    for (const lease of process.attempts) {
+      const { ticket } = lease;
+      if (ticket !== undefined && !precedes(ticket, first) && precedes(ticket, end)) this.handle(lease, "finish");
     }
   }
 
   /** Reports the attempts that may have started in a process as crashed. They occupy their slots until `vacate`. */
   crash(process: HandlerProcess, error: JobFailure): void {
     for (const lease of process.attempts) {
-      if (lease.ticket === undefined) continue;
-      this.#report(lease, { type: "failed", error, permanent: false, crashed: true });
-      this.scheduler.signal(lease, "leaseLost");
+      if (lease.state === "running")
+        this.handle(lease, "give_up", { type: "failed", error, permanent: false, crashed: true });
     }
   }
 
   /** Frees the slots of a process that is gone, and hands back its jobs that have no report. */
   vacate(process: HandlerProcess): void {
-    for (const { job } of process.attempts) this.scheduler.end(job.fence, UNSTARTED);
+    for (const lease of process.attempts) this.handle(lease, "finish");
   }
 
   note(fence: bigint, note: Note): void {
-    const lease = this.#leases.get(fence);
-    if (!lease || lease.report) return;
+    const lease = this.#attempts.get(fence);
+    if (lease?.state !== "running") return;
     (lease.notes ??= new Notes()).add(note);
     this.#unsentNotes.add(lease);
   }
 
+  /** The leases that are neither lost nor acknowledged. */
+  held(): Lease[] {
+    return [...this.#attempts.values()].filter(({ state }) => holdsLease(state));
+  }
+
   /** Queues all unacknowledged reports and notes again, for a new stream. */
   resend(): void {
-    for (const lease of this.#leases.values()) {
+    for (const lease of this.held()) {
       if (lease.report) this.#unsentReports.add(lease);
       if (lease.notes) this.#unsentNotes.add(lease);
       lease.notes?.markUnsent();
@@ -152,23 +166,23 @@ export class Pool {
 
   /** Stops the attempts of a session whose leases have expired. */
   expire(session: Session): void {
-    for (const lease of this.#leases.values()) if (lease.session === session) this.lose(lease);
+    for (const lease of this.#attempts.values()) if (lease.session === session) this.lose(lease);
   }
 
   /** Hands back unstarted jobs, including jobs that arrive from now on. */
   stopAccepting(): void {
     this.#accepting = false;
-    for (const lease of this.#leases.values()) if (lease.ticket === undefined) this.stop(lease, "shutdown");
+    for (const lease of this.#attempts.values()) if (isUnstarted(lease.state)) this.stop(lease, "shutdown");
   }
 
   signalAll(): void {
-    for (const lease of this.#leases.values()) this.stop(lease, "shutdown");
+    for (const lease of this.#attempts.values()) this.stop(lease, "shutdown");
   }
 
   /** Hands back all jobs without waiting for their handlers. */
   preemptAll(): void {
     this.signalAll();
-    for (const lease of this.#leases.values()) this.#report(lease, UNSTARTED);
+    for (const lease of this.#attempts.values()) this.handle(lease, "give_up");
   }
 
   /** The reports and notes for the next frame. */
@@ -201,51 +215,64 @@ export class Pool {
     const slots = Math.max(1, job.slots);
     session.credits -= slots;
     const earlier = this.#newest.get(job.id);
-    if (this.scheduler.occupiesSlots(job.fence) || (earlier && earlier.job.fence >= job.fence)) return;
+    if (this.#attempts.has(job.fence) || (earlier && earlier.job.fence >= job.fence)) return;
     // A job has one lease at a time, so the new one proves that the earlier one is over.
     if (earlier) this.lose(earlier);
     detachBytes(job);
     const { timeout, deadline } = timeLimit(job.timeLeft);
     const startBy = now() + Math.min(timeout, job.heartbeatTimeout ? durationMs(job.heartbeatTimeout) : Infinity) / 2;
-    const lease: Lease = { job, session, slots, timeout, deadline, startBy };
-    this.#leases.set(job.fence, lease);
+    const lease: Lease = { state: "waiting", job, session, slots, timeout, deadline, startBy };
+    this.#attempts.set(job.fence, lease);
     this.#newest.set(job.id, lease);
     this.scheduler.add(lease);
+    this.#held++;
     session.leases++;
     if (!this.#accepting) this.stop(lease, "shutdown");
   }
 
   stop(lease: Lease, reason: StopReason): void {
-    if (lease.report || lease.stop === reason || lease.stop === "cancel") return;
+    if (lease.stop === reason || lease.stop === "cancel") return;
     lease.stop = reason;
-    if (this.scheduler.withdraw(lease)) this.#report(lease, UNSTARTED);
-    else this.scheduler.signal(lease, reason);
+    this.handle(lease, "stop");
   }
 
   /** The attempt must stop and is not reported. A report that exists already waits for its acknowledgement. */
   lose(lease: Lease): void {
-    if (lease.report) return;
+    if (!this.handle(lease, "lose")) return;
     const { id, kind } = lease.job;
-    const unstarted = this.scheduler.withdraw(lease);
-    if (!unstarted) this.scheduler.signal(lease, "leaseLost");
-    this.#forget(lease);
     this.stats.leasesLost++;
-    const detail = unstarted ? " before its handler started" : "; its handler is being stopped";
+    const detail = lease.state === "done" ? " before its handler started" : "; its handler is being stopped";
     this.#warn(`Job ${id} (${kind}) lost its lease${detail}`);
   }
 
-  #report(lease: Lease, outcome: Outcome): void {
-    if (!this.isOpen(lease)) return;
-    lease.report = toReport(outcome, lease.stop);
-    this.#unsentReports.add(lease);
-    this.#unacknowledged++;
+  #perform(lease: Lease, effect: AttemptEffect, outcome: Outcome): void {
+    switch (effect) {
+      case "confirm_start":
+        return this.confirm(lease);
+      case "run_handler":
+        return lease.process?.dispatch(lease);
+      case "signal_handler":
+        return this.scheduler.signal(lease, lease.stop ?? "shutdown");
+      case "abandon_handler": {
+        // A handler whose job is handed back at the end of a shutdown does not count as stuck.
+        const handedBack = lease.state === "abandoning" && outcome.type === "unstarted";
+        return this.scheduler.signal(lease, handedBack ? "shutdown" : "leaseLost");
+      }
+      case "free_slots":
+        return this.scheduler.release(lease);
+      case "report":
+        lease.report = toReport(outcome, lease.stop);
+        this.#unsentReports.add(lease);
+        this.#unacknowledged++;
+        return;
+      case "end_lease":
+        return this.#endLease(lease);
+    }
   }
 
   #acknowledge({ fence, result, state }: ReportAck): void {
-    const lease = this.#leases.get(fence);
-    if (!lease?.report) return;
-    this.#forget(lease);
-    this.#unacknowledged--;
+    const lease = this.#attempts.get(fence);
+    if (!lease?.report || !this.handle(lease, "acknowledge")) return;
     const { outcome } = lease.report;
     const { id, kind } = lease.job;
     if (result === ReportAck_Result.LEASE_LOST) {
@@ -264,8 +291,9 @@ export class Pool {
     }
   }
 
-  #forget(lease: Lease): void {
-    this.#leases.delete(lease.job.fence);
+  #endLease(lease: Lease): void {
+    this.#held--;
+    if (lease.report) this.#unacknowledged--;
     if (this.#newest.get(lease.job.id) === lease) this.#newest.delete(lease.job.id);
     this.#unsentReports.delete(lease);
     this.#unsentNotes.delete(lease);

@@ -12,6 +12,7 @@ import type { Lease } from "./lease.js";
 import { Pool } from "./pool.js";
 import type { HandlerProcess, Processes } from "./process.js";
 import { type Frame, Session, type SessionOwner } from "./session.js";
+import { isConnected, type SessionEffect, type SessionEvent, type SessionState, sessionTransition } from "./states.js";
 
 /** The resolution of all timeouts. */
 const TICK = 50;
@@ -31,12 +32,8 @@ export class Runtime implements SessionOwner {
   readonly #nodes: Nodes;
   readonly #timer = setInterval(() => this.#tick(), TICK);
   readonly #closeHealth: (() => void) | undefined;
-  /** The session that takes new jobs. It may still be opening. */
-  #current: Session | undefined;
-  /** Sessions on drained nodes, which stay open until their jobs have finished. */
-  readonly #retiring = new Set<Session>();
-  /** Closed sessions whose leases may still be valid. */
-  readonly #expiring = new Set<Session>();
+  /** The sessions that are not `closed`. At most one is `opening` or `active`. */
+  readonly #sessions = new Set<Session>();
   /** The session that last carried reports. */
   #reporter: Session | undefined;
   #phase: Phase = "working";
@@ -103,7 +100,15 @@ export class Runtime implements SessionOwner {
     this.processes.post({ type: "log", level, message });
   }
 
-  opened(session: Session): void {
+  handle(session: Session, event: SessionEvent): void {
+    const { next, effects } = sessionTransition(session.state, event);
+    session.state = next;
+    if (next === "closed") this.#sessions.delete(session);
+    for (const effect of effects) this.#perform(session, effect);
+  }
+
+  welcomed(session: Session): void {
+    this.handle(session, "welcome");
     if (this.#connected) this.pool.stats.reconnects++;
     this.#connected = true;
     this.#warnedAt = -Infinity;
@@ -120,42 +125,33 @@ export class Runtime implements SessionOwner {
       this.log("info", "An operator drained this worker; it takes no more jobs");
     }
     this.pool.receive(session, frame);
-    if (frame.goElsewhere && session === this.#current && this.#phase === "working") {
+    if (frame.goElsewhere && session.state === "active" && this.#phase === "working") {
       this.log("info", `${session.address} is being drained; moving to another node`);
-      this.#nodes.avoid(session.address);
-      this.#retiring.add(session);
-      this.#current = undefined;
+      this.handle(session, "retire");
     }
     this.advance();
   }
 
-  closed(session: Session, failure: Failure): void {
-    const wasOpen = session === this.#reporter || this.#retiring.has(session) || session.leases > 0;
-    this.#retiring.delete(session);
-    this.#expiring.add(session);
-    if (session === this.#current) {
-      this.#current = undefined;
-      if (!wasOpen && failure.verdict === "rejected") return this.#finish(failure.details);
+  failed(session: Session, event: SessionEvent, failure: Failure): void {
+    const { state } = session;
+    this.handle(session, event);
+    if (state === "opening" || state === "active") {
+      if (state === "opening" && failure.verdict === "rejected") return this.#finish(failure.details);
       this.#nodes.avoid(session.address, failure);
       this.#connectAt = now() + backoff(++this.#failures, SECOND);
-      if (!session.saidBye && now() - this.#warnedAt >= WARNING_INTERVAL) {
+      if (now() - this.#warnedAt >= WARNING_INTERVAL) {
         this.#warnedAt = now();
-        this.log("warn", `${wasOpen ? "Lost the session" : "Cannot connect"}; retrying. ${failure.message}`);
+        this.log("warn", `${state === "active" ? "Lost the session" : "Cannot connect"}; retrying. ${failure.message}`);
       }
     }
     this.#tick();
   }
 
   nextFrame(session: Session, heartbeatDue: boolean): Frame | undefined {
-    // A retiring session carries the reports only until its successor is open.
-    const reporter =
-      this.#current?.state === "open" ? this.#current : [...this.#retiring].find((other) => !other.saidBye);
-    if (session === reporter && session !== this.#reporter) {
-      this.#reporter = session;
-      this.pool.resend();
-    }
+    const reporter = this.#preferred;
+    if (session === reporter && session !== this.#reporter) this.#perform(session, "resend");
     const { reports, notes } = session === reporter ? this.pool.take() : { reports: [], notes: [] };
-    const retiring = session !== this.#current;
+    const retiring = session.state === "retiring";
     const quiet = retiring || this.#drained || this.#phase !== "working";
     const credits = quiet ? 0 : Math.max(0, this.pool.scheduler.freeSlots - session.credits);
     session.credits += credits;
@@ -179,6 +175,20 @@ export class Runtime implements SessionOwner {
     return Promise.race([Promise.any(probes).catch(() => false), timeout]);
   }
 
+  #perform(session: Session, effect: SessionEffect): void {
+    switch (effect) {
+      case "resend":
+        this.#reporter = session;
+        return this.pool.resend();
+      case "avoid_node":
+        return this.#nodes.avoid(session.address);
+      case "close_stream":
+        return session.abort();
+      case "lose_leases":
+        return this.pool.expire(session);
+    }
+  }
+
   #whyNotLive(): string | undefined {
     const { shared } = this.processes;
     if (shared?.stuck.size) return shared.describeStuck();
@@ -191,23 +201,23 @@ export class Runtime implements SessionOwner {
     const { shared } = this.processes;
     if (this.#phase !== "working") return "The worker is shutting down";
     if (this.#drained) return "An operator has drained the worker";
-    if (this.#current?.state !== "open") return "The worker is not connected to the cluster";
+    if (!this.#find("active")) return "The worker is not connected to the cluster";
     if (!shared?.ready) return "The handlers' process is starting";
     return shared.blocked ? "The handlers' event loop is blocked" : undefined;
   }
 
   /** Retries temporary errors for as long as the lease lasts. */
   async #confirm(lease: Lease): Promise<void> {
-    for (let failures = 1; this.pool.isOpen(lease) && this.#phase !== "done"; failures++) {
+    for (let failures = 1; lease.state === "confirming" && this.#phase !== "done"; failures++) {
       try {
-        const session = this.#sessions.find(({ state }) => state === "open");
+        const session = this.#preferred;
         if (session) {
           this.pool.confirmed(lease, await session.confirmStart(lease.job));
           return this.advance();
         }
       } catch (error) {
         const { verdict, details, message } = error as Failure;
-        if (verdict === "rejected" && this.pool.isOpen(lease)) {
+        if (verdict === "rejected" && lease.state === "confirming") {
           if (details.reason === "LEASE_LOST") return this.pool.lose(lease);
           this.log("warn", `The start of job ${lease.job.id} cannot be confirmed, so it is handed back. ${message}`);
           return this.pool.stop(lease, "shutdown");
@@ -228,8 +238,14 @@ export class Runtime implements SessionOwner {
     this.#wasBlocked = blocked;
   }
 
-  get #sessions(): Session[] {
-    return this.#current ? [this.#current, ...this.#retiring] : [...this.#retiring];
+  #find(state: SessionState): Session | undefined {
+    for (const session of this.#sessions) if (session.state === state) return session;
+    return undefined;
+  }
+
+  /** The session for reports and calls. A retiring session carries them only until its successor is welcomed. */
+  get #preferred(): Session | undefined {
+    return this.#find("active") ?? this.#find("retiring");
   }
 
   #tick(): void {
@@ -237,12 +253,8 @@ export class Runtime implements SessionOwner {
     this.#checkProcesses();
     const time = now() + TICK;
     for (const session of this.#sessions) session.tick(time);
-    for (const session of this.#expiring) {
-      if (session.leases > 0 && time < session.leasesUntil) continue;
-      this.#expiring.delete(session);
-      this.pool.expire(session);
-    }
-    if (this.#current?.state === "open") void this.#nodes.refresh(this.#current.address);
+    const active = this.#find("active");
+    if (active) void this.#nodes.refresh(active.address);
     this.advance();
   }
 
@@ -274,7 +286,7 @@ export class Runtime implements SessionOwner {
     if (this.#phase === "leaving") {
       if (overdue && !this.pool.isEmpty)
         this.log("warn", "Exiting before the cluster has confirmed every report; those jobs may run again");
-      if (overdue || (this.pool.isEmpty && !this.#sessions.some((session) => session.state === "open")))
+      if (overdue || (this.pool.isEmpty && ![...this.#sessions].some(({ state }) => isConnected(state))))
         return this.#finish();
     } else if (isDone && !this.isWorking) {
       this.#enter("leaving", BYE_TIME);
@@ -283,8 +295,8 @@ export class Runtime implements SessionOwner {
       else this.#enter("leaving", BYE_TIME);
     }
     const needsSession = this.#phase === "working" || !this.pool.isEmpty;
-    if (!this.#current && needsSession && now() >= this.#connectAt)
-      this.#current = new Session(this.#nodes.pick(), this.config, this);
+    if (needsSession && !this.#find("active") && !this.#find("opening") && now() >= this.#connectAt)
+      this.#sessions.add(new Session(this.#nodes.pick(), this.config, this));
     for (const session of this.#sessions) session.wake();
   }
 

@@ -13,22 +13,27 @@ import { Failure } from "../../net/failure.js";
 import { headers } from "../../net/settings.js";
 import type { ThreadConfig } from "../messages.js";
 import { Connection, MESSAGE_BYTES_MAX, RESPONSE_TIME } from "./connection.js";
+import { isConnected, type SessionEvent, type SessionState } from "./states.js";
 
 export type Frame = MessageInitShape<typeof WorkerFrameSchema>;
 
 export interface SessionOwner {
-  opened(session: Session): void;
+  /** Applies an event to the session. */
+  handle(session: Session, event: SessionEvent): void;
+  welcomed(session: Session): void;
   /** The next frame to send, if there is one. It is called only when the stream can take a frame. */
   nextFrame(session: Session, heartbeatDue: boolean): Frame | undefined;
   received(session: Session, frame: NodeFrame): void;
-  closed(session: Session, failure: Failure): void;
+  /** The stream has ended or timed out, which causes `event`. */
+  failed(session: Session, event: SessionEvent, failure: Failure): void;
   /** Whether a node other than this one knows a leader. */
   hasLeaderWithout(address: string): Promise<boolean>;
 }
 
 /** One stream to one node, from the hello to its end. */
 export class Session {
-  state: "opening" | "open" | "closed" = "opening";
+  /** Only `SessionOwner.handle` changes the state. */
+  state: SessionState = "opening";
   /** Slots that were announced to the node and that it has not filled. */
   credits = 0;
   /** Leases of this session whose outcome the cluster has not acknowledged. */
@@ -36,7 +41,6 @@ export class Session {
   /** The version of the list of abandoned attempts that the node has received, or 0 if that list is empty. */
   abandonedVersion = 0;
   saidQuiet = false;
-  saidBye = false;
   readonly #connection: Connection;
   readonly #abort = new AbortController();
   #ttl: number;
@@ -71,9 +75,12 @@ export class Session {
   /** Enforces the session's timeouts. `time` may be slightly in the future, so that no deadline is missed between ticks. */
   tick(time: number): void {
     if (this.state === "opening") {
-      if (time - this.#aliveAt > RESPONSE_TIME) this.close(Failure.noAnswer(this.address, RESPONSE_TIME));
+      if (time - this.#aliveAt > RESPONSE_TIME)
+        this.owner.failed(this, "expire", Failure.noAnswer(this.address, RESPONSE_TIME));
+    } else if (!isConnected(this.state)) {
+      if (this.leases === 0 || time >= this.leasesUntil) this.owner.handle(this, "expire");
     } else if (this.leases > 0) {
-      if (time >= this.leasesUntil) this.close(Failure.noAnswer(this.address, this.#ttl));
+      if (time >= this.leasesUntil) this.owner.failed(this, "expire", Failure.noAnswer(this.address, this.#ttl));
       else if (!this.#polling && time - Math.max(this.#aliveAt, this.#polledAt) >= this.#ttl / 3) void this.#poll();
     }
   }
@@ -89,20 +96,17 @@ export class Session {
     }
   }
 
-  close(failure: Failure): void {
-    if (this.state === "closed") return;
-    // A session that the cluster closed has no leases any more.
-    if (failure.fromCluster) this.#aliveAt = -Infinity;
-    this.abort();
-    this.owner.closed(this, failure);
-  }
-
   /** Closes the connection without notifying the owner. */
   abort(): void {
-    this.state = "closed";
     this.wake();
     this.#abort.abort();
     this.#connection.close();
+  }
+
+  #streamEnded(failure: Failure): void {
+    if (this.#abort.signal.aborted) return;
+    // A session that the cluster closed has no leases any more.
+    this.owner.failed(this, failure.fromCluster ? "expire" : "disconnect", failure);
   }
 
   async #poll(): Promise<void> {
@@ -111,7 +115,7 @@ export class Session {
     try {
       // A cluster without a leader revokes no leases, but this node may be the only one that has lost the leader.
       const alive = (await this.#connection.status()).hasLeader || !(await this.owner.hasLeaderWithout(this.address));
-      if (alive && this.state === "open") this.#aliveAt = Math.max(this.#aliveAt, polledAt);
+      if (alive && isConnected(this.state)) this.#aliveAt = Math.max(this.#aliveAt, polledAt);
     } catch {
       // The leases expire unless a later poll or frame arrives in time.
     } finally {
@@ -131,19 +135,18 @@ export class Session {
         next = await responses.next();
         if (next.done) throw new Error("The node ended the stream");
       } catch (error) {
-        return this.close(this.#connection.failure(error));
+        return this.#streamEnded(this.#connection.failure(error));
       }
-      if (this.state === "closed") return;
+      if (this.#abort.signal.aborted) return;
       const { frame } = next.value;
       this.#aliveAt = now();
-      if (this.state === "open") {
+      if (isConnected(this.state)) {
         if (frame.case === "work") this.owner.received(this, frame.value);
       } else if (frame.case === "welcome") {
         if (frame.value.sessionTtl) this.#ttl = durationMs(frame.value.sessionTtl);
-        this.state = "open";
-        this.owner.opened(this);
+        this.owner.welcomed(this);
       } else {
-        return this.close(Failure.ofNetwork(this.address, new Error("The first frame is not a welcome")));
+        return this.#streamEnded(Failure.ofNetwork(this.address, new Error("The first frame is not a welcome")));
       }
     }
   }
@@ -162,13 +165,14 @@ export class Session {
       confirmsStarts: true,
     };
     yield { frame: { case: "hello", value: hello } };
-    while (this.state !== "closed" && !this.saidBye) {
-      const frame =
-        this.state === "open" ? this.owner.nextFrame(this, now() - this.#sentAt >= this.#ttl / 4) : undefined;
+    while (!this.#abort.signal.aborted && this.state !== "closing") {
+      const frame = isConnected(this.state)
+        ? this.owner.nextFrame(this, now() - this.#sentAt >= this.#ttl / 4)
+        : undefined;
       if (frame) {
         this.#sentAt = now();
         this.saidQuiet = frame.quiet ?? false;
-        this.saidBye = frame.bye ?? false;
+        if (frame.bye) this.owner.handle(this, "bye");
         yield { frame: { case: "work", value: frame } };
       } else {
         await new Promise<void>((resolve) => {
