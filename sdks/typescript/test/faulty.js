@@ -54,6 +54,6 @@ function handle({ action, value }) {
 }
 
 export default new Muster({ timeout: "90s" })
-  .worker({ sessionTtl: "60s", ...JSON.parse(OPTIONS) })
+  .worker({ sessionTtl: "60s", reconnectGrace: 0, ...JSON.parse(OPTIONS) })
   .handle(defineJob(KIND), handle)
   .handle(defineJob(`${KIND}.isolated`), handle, ISOLATE && { isolate: true });

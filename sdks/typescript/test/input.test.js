@@ -94,6 +94,8 @@ test("definitions, clients and workers are checked when they are created", () =>
   );
   assert.throws(() => new Muster({ tls: { ca: "ca.pem" } }), naming("tls.ca", /PEM/));
   assert.throws(() => new TestMuster().worker({ concurrency: 1.5 }), naming("concurrency"));
+  for (const reconnectGrace of [-1, "11m", "soon"])
+    assert.throws(() => new TestMuster().worker({ reconnectGrace }), naming("reconnectGrace"));
   assert.throws(
     () =>
       new TestMuster()

@@ -124,16 +124,39 @@ describe("network faults", () => {
     assert.deepEqual([...new Set(calls.flatMap(({ body }) => body.jobs?.[0].id ?? []))], ids);
   });
 
-  /** Forwards TCP connections to the node. */
-  async function tcpProxy(t) {
+  /** Forwards TCP connections to the node, unless `isDown` returns true. */
+  async function tcpProxy(t, isDown = () => false) {
     const sockets = [];
     const server = createTcpServer((near) => {
+      if (isDown()) return near.destroy();
       const far = connect(new URL(cluster.address).port, "127.0.0.1");
       for (const socket of [near, far]) sockets.push(socket.on("error", () => {}));
       near.pipe(far).pipe(near);
     });
     return { address: await listen(t, server), sockets };
   }
+
+  test("a job and its step survive an outage that exceeds the client's timeout", async (t) => {
+    let downUntil = 0;
+    const { address, sockets } = await tcpProxy(t, () => performance.now() < downUntil);
+    const disconnect = () => sockets.forEach((socket) => socket.destroy());
+    const outage = defineJob("outage", { maxAttempts: 1, maxCrashes: 1 });
+    const worker = new Muster({ address, onlyGivenAddresses: true, timeout: "500ms" })
+      .worker({ logger: QUIET, sessionTtl: "60s", reconnectGrace: "60s" })
+      .handle(outage, (_, { step }) =>
+        step("disconnect", () => {
+          downUntil = performance.now() + 1000;
+          disconnect();
+        }),
+      );
+    void run(t, worker);
+    t.after(disconnect);
+    const handle = await new Muster({ address: cluster.address, timeout: "90s" }).enqueue(outage, {});
+    assert.deepEqual(
+      (await handle.wait(WAIT)).history.map(({ end }) => end),
+      ["succeeded"],
+    );
+  });
 
   test("an idle worker reconnects after its pings have timed out", async (t) => {
     const { address, sockets } = await tcpProxy(t);
@@ -150,14 +173,14 @@ describe("network faults", () => {
     assert.equal(await Promise.race([handle.result(WAIT), done]), "done");
   });
 
-  test("a worker whose connection goes silent stops its handler and reconnects", async (t) => {
+  test("without a grace, a worker whose connection goes silent stops its handler and reconnects", async (t) => {
     const { address, sockets } = await tcpProxy(t);
     const cutOff = defineJob("cut-off", { maxCrashes: 100 });
     let first;
     void run(
       t,
       new Muster({ address, onlyGivenAddresses: true })
-        .worker({ logger: QUIET, sessionTtl: "2s" })
+        .worker({ logger: QUIET, sessionTtl: "2s", reconnectGrace: 0 })
         .handle(cutOff, async (_, { signal }) => {
           if (first) return "second";
           first = signal;

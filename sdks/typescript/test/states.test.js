@@ -17,7 +17,7 @@ const CONFIG = { concurrency: 4, prefetch: 2 };
 
 for (const [name, transition] of Object.entries({ attempt: attemptTransition, session: sessionTransition })) {
   test(`the ${name} transitions match the shared table`, () => {
-    for (const { state, event, next, effects } of TABLE[name])
+    for (const { state, event, next, effects } of [...TABLE[name], ...(TABLE[`${name}_resumption`] ?? [])])
       assert.deepEqual(transition(state, event), { next, effects }, `${event} in the state ${state}`);
   });
 }
@@ -32,6 +32,7 @@ class Scenario {
   started = new Set();
   running = new Set();
   confirming = [];
+  listed = [];
   outcomes = new Map();
   shared = new HandlerProcess(({ jobs = [] }) => jobs.forEach((start) => this.start(fromStart(start).fence)));
   pool = new Pool(CONFIG, { shared: this.shared, assign: () => this.shared, post() {} }, (lease) =>
@@ -88,6 +89,17 @@ class Scenario {
     }
   }
 
+  resume() {
+    const { pool } = this;
+    const listed = this.listed.splice(0);
+    this.sessions.reverse();
+    pool.move(...this.sessions);
+    pool.handBackLost(listed);
+    this.deliver(() => this.below(2) > 0);
+    for (const lease of listed)
+      assert.ok(pool.held().includes(lease) || this.outcomes.has(lease.job.fence), "no resumed lease is stranded");
+  }
+
   exitProcess() {
     this.running.clear();
     this.pool.vacate(this.shared);
@@ -107,9 +119,12 @@ class Scenario {
     const rare = [
       () => this.receive({ stops: [{ fence: recent, reason: StopAttempt_Reason.CANCEL }] }),
       () => this.receive({ stops: [{ fence: recent, reason: StopAttempt_Reason.LEASE_LOST }] }),
-      () => this.receive({ acks: [{ fence: recent, result: ReportAck_Result.LEASE_LOST }] }),
+      () =>
+        this.outcomes.has(recent) && this.receive({ acks: [{ fence: recent, result: ReportAck_Result.LEASE_LOST }] }),
       () => pool.expire(this.pick(this.sessions)),
       () => pool.resend(),
+      () => (this.listed = pool.held()),
+      () => this.resume(),
       () => pool.crash(shared, BLOCKED),
       () => pool.preemptAll(),
       () => (shared.blocked = true),

@@ -105,6 +105,7 @@ export default function createWorker() {
       prefetch: setting("PREFETCH"),
       drainTimeout: 1000 * setting("DRAIN"),
       stopGrace: 1000 * setting("GRACE"),
+      reconnectGrace: 1000 * setting("RECONNECT_GRACE"),
       healthAddress: process.env.CONFORMANCE_HEALTH,
     })
     .handle(noop, () => {}, { versions: [1, 2] })

@@ -8,6 +8,8 @@ export interface CallOptions {
   id?: string;
   /** Milliseconds for which the node may hold the request before it responds. */
   hold?: number;
+  /** Milliseconds for which the request is retried in addition to the client's timeout. */
+  extraTime?: number;
   signal?: AbortSignal;
   /** Do not retry if a quota, the backlog, the memory or the disks are full. */
   failIfFull?: boolean;

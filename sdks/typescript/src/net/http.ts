@@ -97,7 +97,7 @@ export class Http {
 
   /** Sends a request to one node after another until it succeeds, is rejected or times out. */
   async call(method: DescMethod, body: string, options: CallOptions): Promise<unknown> {
-    const retries = new Retries(this.settings.timeout + (options.hold ?? 0), options.id);
+    const retries = new Retries(this.settings.timeout + (options.hold ?? 0) + (options.extraTime ?? 0), options.id);
     const requestId = randomUUID();
     for (;;) {
       try {

@@ -40,6 +40,8 @@ export interface Registration<State> {
 
 /** An attempt's link to the worker that runs it. */
 export interface Host {
+  /** In milliseconds. */
+  readonly reconnectGrace?: number;
   note(fence: bigint, note: Note): void;
   /** Delivers pending stop requests without returning to the event loop. */
   poll(): void;
@@ -388,6 +390,7 @@ export class Attempt<State> implements JobContext<State> {
         this.#host.poll();
         return this.#stopped?.reason === "leaseLost" ? this.#stopped : undefined;
       },
+      reconnectGrace: this.#host.reconnectGrace,
       isStopped: () => this.stopped,
       stopSignal: () => this.signal,
       timeLeft: this.timeLeft,

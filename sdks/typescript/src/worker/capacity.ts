@@ -28,7 +28,7 @@ export async function callWithCapacity<M extends DescMethod>(
   let unknown: OutcomeUnknownError | undefined;
   for (;;) {
     try {
-      await owner.scope.call(method, request, { failIfFull: true });
+      await owner.scope.call(method, request, { failIfFull: true, extraTime: owner.reconnectGrace });
       return;
     } catch (error) {
       if (!(error instanceof RequestError)) throw error;

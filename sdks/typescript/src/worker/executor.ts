@@ -77,6 +77,10 @@ export class Executor<State> implements Host {
     });
   }
 
+  get reconnectGrace(): number {
+    return Math.min(this.config.reconnectGrace, this.config.sessionTtl);
+  }
+
   shutdown(immediate: boolean): void {
     this.#stopping = true;
     this.#flush();

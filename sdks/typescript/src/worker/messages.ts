@@ -43,6 +43,7 @@ export interface ThreadConfig {
   concurrency: number;
   prefetch: number;
   sessionTtl: number;
+  reconnectGrace: number;
   drainTimeout: number;
   stopGrace: number;
   stopWhenDrained: boolean;

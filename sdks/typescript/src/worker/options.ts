@@ -29,6 +29,11 @@ export interface WorkerOptions<State = undefined> {
   state?: State;
   /** The cluster reassigns this worker's jobs after this much silence, 1 s to 10 minutes. Default: 10 s. */
   sessionTtl?: check.Duration;
+  /**
+   * How long the worker keeps its jobs after its connection breaks, 0 to 10 minutes, limited to `sessionTtl`.
+   * The jobs of a killed worker restart after this time. Default: 5 s.
+   */
+  reconnectGrace?: check.Duration;
   /** How long running jobs may continue during a shutdown. Default: 25 s. */
   drainTimeout?: check.Duration;
   /**
@@ -71,6 +76,7 @@ const KNOWN = [
   "name",
   "state",
   "sessionTtl",
+  "reconnectGrace",
   "drainTimeout",
   "stopGrace",
   "healthAddress",
@@ -135,6 +141,7 @@ export function resolveOptions(
       128,
     ),
     sessionTtl: check.milliseconds("sessionTtl", options.sessionTtl ?? "10s", SECOND, 600 * SECOND),
+    reconnectGrace: check.milliseconds("reconnectGrace", options.reconnectGrace ?? "5s", 0, 600 * SECOND),
     drainTimeout: check.milliseconds("drainTimeout", options.drainTimeout ?? "25s"),
     stopGrace: check.milliseconds("stopGrace", options.stopGrace ?? (supervised ? "10s" : "5m")),
     healthAddress: check.optional(listenAddress, "healthAddress", options.healthAddress),

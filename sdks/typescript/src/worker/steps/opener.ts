@@ -119,7 +119,8 @@ export class Opener {
     };
     try {
       // Waiting for capacity here would occupy a slot that the job's children may need.
-      const { steps = [] } = await scope.call(WorkerService.method.openSteps, request, { failIfFull: true });
+      const options = { failIfFull: true, extraTime: this.owner.reconnectGrace };
+      const { steps = [] } = await scope.call(WorkerService.method.openSteps, request, options);
       this.journal.merge(steps);
       for (const { opening } of batch) opening.unopened = false;
     } catch (error) {

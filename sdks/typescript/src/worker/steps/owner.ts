@@ -7,6 +7,8 @@ import type { CheckpointGuard } from "./checkpoints.js";
 export interface StepOwner extends Pick<BranchesOwner, "ended" | "calledLate"> {
   readonly job: StartedJob;
   readonly scope: Scope;
+  /** Milliseconds for which the lease outlives a broken connection. Its calls are retried for that much longer. */
+  readonly reconnectGrace: number | undefined;
   /** The attempt's `JobStopped` if its lease is lost. */
   lostLease(): Error | undefined;
   /** Whether the handler has been asked to stop, for any reason. */

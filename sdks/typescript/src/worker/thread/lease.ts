@@ -11,7 +11,7 @@ export interface Lease {
   /** Only `Pool.handle` changes the state. */
   state: AttemptState;
   readonly job: LeasedJob;
-  readonly session: Session;
+  session: Session;
   readonly slots: number;
   /** The attempt's time limit in milliseconds, and its end on the monotonic clock. */
   timeout: number;

@@ -169,6 +169,24 @@ export class Pool implements SchedulerOwner {
     for (const lease of this.#attempts.values()) if (lease.session === session) this.lose(lease);
   }
 
+  move(from: Session, to: Session): void {
+    for (const lease of this.held()) if (lease.session === from) lease.session = to;
+    to.leases += from.leases;
+    from.leases = 0;
+  }
+
+  /**
+   * Hands back the resumed leases that the worker has given up since it listed them. These reports are sent only once,
+   * because a later hello hands the leases back by omitting them.
+   */
+  handBackLost(listed: Lease[]): void {
+    for (const lease of listed) {
+      if (holdsLease(lease.state) || lease.report) continue;
+      lease.report = toReport(UNSTARTED, undefined);
+      this.#unsentReports.add(lease);
+    }
+  }
+
   /** Hands back unstarted jobs, including jobs that arrive from now on. */
   stopAccepting(): void {
     this.#accepting = false;
@@ -227,7 +245,9 @@ export class Pool implements SchedulerOwner {
     this.scheduler.add(lease);
     this.#held++;
     session.leases++;
-    if (!this.#accepting) this.stop(lease, "shutdown");
+    // The hello of the session's successor may not list this lease.
+    const isLate = session.resumable && session.state !== "active";
+    if (!this.#accepting || isLate) this.stop(lease, "shutdown");
   }
 
   stop(lease: Lease, reason: StopReason): void {
@@ -277,7 +297,8 @@ export class Pool implements SchedulerOwner {
     const { id, kind } = lease.job;
     if (result === ReportAck_Result.LEASE_LOST) {
       this.stats.leasesLost++;
-      this.#warn(`Job ${id} (${kind}) finished after its lease was lost; its outcome was discarded`);
+      if (outcome.case !== "preempted")
+        this.#warn(`Job ${id} (${kind}) finished after its lease was lost; its outcome was discarded`);
     } else if (
       outcome.case === "succeeded" &&
       outcome.value.children?.length &&

@@ -2,7 +2,7 @@
 
 import type { ErrorDetails } from "../../core/errors.js";
 import { backoff, now, pause, SECOND } from "../../core/time.js";
-import type { NodeFrame } from "../../gen/muster/v1/workers_pb.js";
+import type { NodeFrame, WorkerWelcome } from "../../gen/muster/v1/workers_pb.js";
 import type { Failure } from "../../net/failure.js";
 import { Nodes } from "../../net/nodes.js";
 import type { FromHandlers, ThreadConfig } from "../messages.js";
@@ -11,6 +11,7 @@ import { serveHealth } from "./health.js";
 import type { Lease } from "./lease.js";
 import { Pool } from "./pool.js";
 import type { HandlerProcess, Processes } from "./process.js";
+import { Resumption } from "./resumption.js";
 import { type Frame, Session, type SessionOwner } from "./session.js";
 import { isConnected, type SessionEffect, type SessionEvent, type SessionState, sessionTransition } from "./states.js";
 
@@ -22,6 +23,8 @@ const TICK_GAP_MAX = 500;
 const STOP_GRACE = 500;
 /** The time for the last reports and the goodbye. */
 const BYE_TIME = 2 * SECOND;
+/** The longest backoff between hellos while leases wait to be resumed. */
+const RESUME_BACKOFF_MAX = 400;
 const WARNING_INTERVAL = 10 * SECOND;
 
 /** `draining`: running jobs may finish. `stopping`: handlers are signalled. `leaving`: every job is reported. */
@@ -30,6 +33,7 @@ type Phase = "working" | "draining" | "stopping" | "leaving" | "done";
 export class Runtime implements SessionOwner {
   readonly pool: Pool;
   readonly #nodes: Nodes;
+  readonly #resumption = new Resumption();
   readonly #timer = setInterval(() => this.#tick(), TICK);
   readonly #closeHealth: (() => void) | undefined;
   /** The sessions that are not `closed`. At most one is `opening` or `active`. */
@@ -107,8 +111,13 @@ export class Runtime implements SessionOwner {
     for (const effect of effects) this.#perform(session, effect);
   }
 
-  welcomed(session: Session): void {
+  welcomed(session: Session, welcome: WorkerWelcome): void {
     this.handle(session, "welcome");
+    const listed = this.#resumption.welcomed(welcome);
+    if (welcome.resumed) {
+      for (const earlier of this.#sessions) if (earlier !== session) this.handle(earlier, "supersede");
+      this.pool.handBackLost(listed);
+    }
     if (this.#connected) this.pool.stats.reconnects++;
     this.#connected = true;
     this.#warnedAt = -Infinity;
@@ -119,17 +128,22 @@ export class Runtime implements SessionOwner {
   }
 
   received(session: Session, frame: NodeFrame): void {
-    if (frame.jobs.length > 0 || frame.acks.length > 0) this.#failures = 0;
+    if (!session.resumable && (frame.jobs.length > 0 || frame.acks.length > 0)) this.#failures = 0;
     if (frame.drained && !this.#drained) {
       this.#drained = true;
       this.log("info", "An operator drained this worker; it takes no more jobs");
     }
     this.pool.receive(session, frame);
-    if (frame.goElsewhere && session.state === "active" && this.#phase === "working") {
-      this.log("info", `${session.address} is being drained; moving to another node`);
-      this.handle(session, "retire");
-    }
+    if (frame.goElsewhere && (this.isWorking || (session.resumable && session.leases > 0)))
+      this.retire(session, "is being drained");
     this.advance();
+  }
+
+  retire(session: Session, reason: string): void {
+    if (session.state !== "active") return;
+    this.log("info", `${session.address} ${reason}; moving to another node`);
+    this.handle(session, "retire");
+    if (session.resumable) this.#scheduleHello(session);
   }
 
   failed(session: Session, event: SessionEvent, failure: Failure): void {
@@ -138,7 +152,7 @@ export class Runtime implements SessionOwner {
     if (state === "opening" || state === "active") {
       if (state === "opening" && failure.verdict === "rejected") return this.#finish(failure.details);
       this.#nodes.avoid(session.address, failure);
-      this.#connectAt = now() + backoff(++this.#failures, SECOND);
+      this.#scheduleHello(session);
       if (now() - this.#warnedAt >= WARNING_INTERVAL) {
         this.#warnedAt = now();
         this.log("warn", `${state === "active" ? "Lost the session" : "Cannot connect"}; retrying. ${failure.message}`);
@@ -186,7 +200,21 @@ export class Runtime implements SessionOwner {
         return session.abort();
       case "lose_leases":
         return this.pool.expire(session);
+      case "start_grace":
+        return session.startGrace();
+      case "move_leases": {
+        const successor = this.#find("active");
+        return successor && this.pool.move(session, successor);
+      }
     }
+  }
+
+  #scheduleHello({ resumable, createdAt }: Session): void {
+    if (resumable && now() - createdAt >= SECOND) this.#failures = 0;
+    const isUrgent = resumable || (this.#resumption.hasToken && !this.pool.isEmpty);
+    // An urgent backoff starts at the previous hello, so it delays only the successor of a short-lived stream.
+    this.#connectAt =
+      (isUrgent ? createdAt : now()) + backoff(++this.#failures, isUrgent ? RESUME_BACKOFF_MAX : SECOND);
   }
 
   #whyNotLive(): string | undefined {
@@ -296,7 +324,9 @@ export class Runtime implements SessionOwner {
     }
     const needsSession = this.#phase === "working" || !this.pool.isEmpty;
     if (needsSession && !this.#find("active") && !this.#find("opening") && now() >= this.#connectAt)
-      this.#sessions.add(new Session(this.#nodes.pick(), this.config, this));
+      this.#sessions.add(
+        new Session(this.#nodes.pick(), this.config, this, this.#resumption.request(this.pool.held())),
+      );
     for (const session of this.#sessions) session.wake();
   }
 

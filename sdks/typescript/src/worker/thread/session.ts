@@ -1,26 +1,33 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { type Duration, durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import { createClient } from "@connectrpc/connect";
-import { now } from "../../core/time.js";
+import { now, SECOND } from "../../core/time.js";
 import {
   type LeasedJob,
   type NodeFrame,
   type WorkerFrameSchema,
   WorkerService,
+  type WorkerWelcome,
   type WorkRequestSchema,
 } from "../../gen/muster/v1/workers_pb.js";
 import { Failure } from "../../net/failure.js";
 import { headers } from "../../net/settings.js";
 import type { ThreadConfig } from "../messages.js";
 import { Connection, MESSAGE_BYTES_MAX, RESPONSE_TIME } from "./connection.js";
+import type { Resume } from "./resumption.js";
 import { isConnected, type SessionEvent, type SessionState } from "./states.js";
+
+/** Proxies close a stream on which the worker is silent. */
+const HEARTBEAT_INTERVAL_MAX = 10 * SECOND;
 
 export type Frame = MessageInitShape<typeof WorkerFrameSchema>;
 
 export interface SessionOwner {
   /** Applies an event to the session. */
   handle(session: Session, event: SessionEvent): void;
-  welcomed(session: Session): void;
+  welcomed(session: Session, welcome: WorkerWelcome): void;
+  /** Replaces an active session. `reason` completes a sentence that starts with the node's address. */
+  retire(session: Session, reason: string): void;
   /** The next frame to send, if there is one. It is called only when the stream can take a frame. */
   nextFrame(session: Session, heartbeatDue: boolean): Frame | undefined;
   received(session: Session, frame: NodeFrame): void;
@@ -41,35 +48,44 @@ export class Session {
   /** The version of the list of abandoned attempts that the node has received, or 0 if that list is empty. */
   abandonedVersion = 0;
   saidQuiet = false;
+  /** Whether the welcome had a resume token, so that the leases outlive the stream. */
+  resumable = false;
+  readonly createdAt = now();
   readonly #connection: Connection;
   readonly #abort = new AbortController();
   #ttl: number;
   /** When the node was last known to be alive and in contact with the cluster. */
   #aliveAt = now();
+  #graceEnds = -Infinity;
   #polledAt = 0;
   #polling = false;
   #sentAt = -Infinity;
-  #resume: (() => void) | undefined;
+  #wake: (() => void) | undefined;
 
   constructor(
     readonly address: string,
     private readonly config: ThreadConfig,
     private readonly owner: SessionOwner,
+    resume: Resume | undefined,
   ) {
     this.#ttl = config.sessionTtl;
     this.#connection = new Connection(address, config.settings);
-    void this.#read();
+    void this.#read(resume);
   }
 
   /** The cluster may reassign this session's jobs from this time on. */
   get leasesUntil(): number {
-    return this.#aliveAt + this.#ttl;
+    return Math.max(this.#aliveAt + this.#ttl, this.#graceEnds);
+  }
+
+  startGrace(): void {
+    this.#graceEnds = now() + Math.min(this.config.reconnectGrace, this.#ttl);
   }
 
   /** Makes the stream ask its owner for a frame. */
   wake(): void {
-    this.#resume?.();
-    this.#resume = undefined;
+    this.#wake?.();
+    this.#wake = undefined;
   }
 
   /** Enforces the session's timeouts. `time` may be slightly in the future, so that no deadline is missed between ticks. */
@@ -80,8 +96,10 @@ export class Session {
     } else if (!isConnected(this.state)) {
       if (this.leases === 0 || time >= this.leasesUntil) this.owner.handle(this, "expire");
     } else if (this.leases > 0) {
-      if (time >= this.leasesUntil) this.owner.failed(this, "expire", Failure.noAnswer(this.address, this.#ttl));
-      else if (!this.#polling && time - Math.max(this.#aliveAt, this.#polledAt) >= this.#ttl / 3) void this.#poll();
+      if (time >= this.leasesUntil) return this.owner.failed(this, "expire", Failure.noAnswer(this.address, this.#ttl));
+      // A dead host does not reset the connection.
+      if (this.resumable && time - this.#aliveAt >= this.#ttl / 2) this.owner.retire(this, "is not responding");
+      if (!this.#polling && time - Math.max(this.#aliveAt, this.#polledAt) >= this.#ttl / 3) void this.#poll();
     }
   }
 
@@ -105,6 +123,7 @@ export class Session {
 
   #streamEnded(failure: Failure): void {
     if (this.#abort.signal.aborted) return;
+    if (this.resumable) return this.owner.failed(this, "interrupt", failure);
     // A session that the cluster closed has no leases any more.
     this.owner.failed(this, failure.fromCluster ? "expire" : "disconnect", failure);
   }
@@ -123,11 +142,11 @@ export class Session {
     }
   }
 
-  async #read(): Promise<void> {
+  async #read(resume: Resume | undefined): Promise<void> {
     const { settings, tenant } = this.config;
     const options = { headers: headers(settings, tenant), signal: this.#abort.signal };
     const responses = createClient(WorkerService, this.#connection.transport)
-      .work(this.#requests(), options)
+      .work(this.#requests(resume), options)
       [Symbol.asyncIterator]();
     for (;;) {
       let next;
@@ -144,15 +163,16 @@ export class Session {
         if (frame.case === "work") this.owner.received(this, frame.value);
       } else if (frame.case === "welcome") {
         if (frame.value.sessionTtl) this.#ttl = durationMs(frame.value.sessionTtl);
-        this.owner.welcomed(this);
+        this.resumable = frame.value.resumeToken.length > 0;
+        this.owner.welcomed(this, frame.value);
       } else {
         return this.#streamEnded(Failure.ofNetwork(this.address, new Error("The first frame is not a welcome")));
       }
     }
   }
 
-  async *#requests(): AsyncGenerator<MessageInitShape<typeof WorkRequestSchema>> {
-    const { name, tenants, queues, kinds, labels, concurrency, sessionTtl } = this.config;
+  async *#requests(resume: Resume | undefined): AsyncGenerator<MessageInitShape<typeof WorkRequestSchema>> {
+    const { name, tenants, queues, kinds, labels, concurrency, sessionTtl, reconnectGrace } = this.config;
     const hello = {
       name,
       tenants,
@@ -163,12 +183,13 @@ export class Session {
       sessionTtl: durationFromMs(sessionTtl),
       messageBytesMax: MESSAGE_BYTES_MAX,
       confirmsStarts: true,
+      reconnectGrace: reconnectGrace > 0 ? durationFromMs(reconnectGrace) : undefined,
+      resume,
     };
     yield { frame: { case: "hello", value: hello } };
     while (!this.#abort.signal.aborted && this.state !== "closing") {
-      const frame = isConnected(this.state)
-        ? this.owner.nextFrame(this, now() - this.#sentAt >= this.#ttl / 4)
-        : undefined;
+      const heartbeatDue = now() - this.#sentAt >= Math.min(this.#ttl / 4, HEARTBEAT_INTERVAL_MAX);
+      const frame = isConnected(this.state) ? this.owner.nextFrame(this, heartbeatDue) : undefined;
       if (frame) {
         this.#sentAt = now();
         this.saidQuiet = frame.quiet ?? false;
@@ -176,7 +197,7 @@ export class Session {
         yield { frame: { case: "work", value: frame } };
       } else {
         await new Promise<void>((resolve) => {
-          this.#resume = resolve;
+          this.#wake = resolve;
         });
       }
     }

@@ -6,8 +6,8 @@ export type AttemptEffect =
   "confirm_start" | "run_handler" | "signal_handler" | "abandon_handler" | "free_slots" | "report" | "end_lease";
 
 export type SessionState = "opening" | "active" | "retiring" | "closing" | "disconnected" | "closed";
-export type SessionEvent = "welcome" | "retire" | "bye" | "disconnect" | "expire";
-export type SessionEffect = "resend" | "avoid_node" | "close_stream" | "lose_leases";
+export type SessionEvent = "welcome" | "retire" | "bye" | "disconnect" | "expire" | "interrupt" | "supersede";
+export type SessionEffect = "resend" | "avoid_node" | "close_stream" | "lose_leases" | "start_grace" | "move_leases";
 
 interface Transition<State, Effect> {
   readonly next: State;
@@ -54,14 +54,24 @@ const BYE: SessionTransition = { next: "closing", effects: [] };
 const CONNECTED: SessionRules = {
   disconnect: { next: "disconnected", effects: ["close_stream"] },
   expire: { next: "closed", effects: ["close_stream", "lose_leases"] },
+  interrupt: { next: "disconnected", effects: ["close_stream", "start_grace"] },
+  supersede: { next: "closed", effects: ["close_stream", "move_leases"] },
 };
 
 const SESSION: Record<SessionState, SessionRules> = {
-  opening: { welcome: { next: "active", effects: ["resend"] }, disconnect: FAIL_TO_OPEN, expire: FAIL_TO_OPEN },
+  opening: {
+    welcome: { next: "active", effects: ["resend"] },
+    disconnect: FAIL_TO_OPEN,
+    expire: FAIL_TO_OPEN,
+    interrupt: FAIL_TO_OPEN,
+  },
   active: { ...CONNECTED, bye: BYE, retire: { next: "retiring", effects: ["avoid_node"] } },
   retiring: { ...CONNECTED, bye: BYE },
   closing: CONNECTED,
-  disconnected: { expire: { next: "closed", effects: ["lose_leases"] } },
+  disconnected: {
+    expire: { next: "closed", effects: ["lose_leases"] },
+    supersede: { next: "closed", effects: ["move_leases"] },
+  },
   closed: {},
 };
 

@@ -1,0 +1,33 @@
+// The worker's requests to move its leases to a new session.
+
+import type { MessageInitShape } from "@bufbuild/protobuf";
+import type { WorkerResumeSchema, WorkerWelcome } from "../../gen/muster/v1/workers_pb.js";
+import type { Lease } from "./lease.js";
+
+export type Resume = MessageInitShape<typeof WorkerResumeSchema>;
+
+export class Resumption {
+  /** A secret, which must not be logged. */
+  #token: Uint8Array | undefined;
+  #sequence = 0;
+  /** The leases in the latest hello, until its welcome. */
+  #listed: Lease[] = [];
+
+  get hasToken(): boolean {
+    return this.#token !== undefined;
+  }
+
+  /** The `resume` field of the next hello. */
+  request(held: Lease[]): Resume | undefined {
+    if (!this.#token) return undefined;
+    this.#listed = held;
+    const leases = held.map(({ job }) => ({ jobId: job.id, fence: job.fence }));
+    return { token: this.#token, sequence: ++this.#sequence, leases };
+  }
+
+  /** Retains the welcome's token, and returns the leases that its hello listed. */
+  welcomed({ resumeToken }: WorkerWelcome): Lease[] {
+    if (resumeToken.length > 0) this.#token ??= new Uint8Array(resumeToken);
+    return this.#listed.splice(0);
+  }
+}
