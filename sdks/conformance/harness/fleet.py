@@ -45,11 +45,13 @@ class Fleet:
             self.workers[name] = start_program("work", endpoint.url, command=command, tenant=name, slots=slots)
         self._jobs: dict[str, list[str]] = {name: [] for name in self.workers}
 
-    def _enqueue(self, name: str, instructions: object, script: str) -> str:
+    def _enqueue(self, name: str, result_bytes: int, instructions: Sequence[object] = (), script: str = "") -> str:
+        instructions = [*instructions, do("return", "x", repeat=result_bytes)]
+        script += f"\nprintf %{result_bytes}s x"
         payload: dict[str, object] = {"json": {"instructions": instructions}}
         if name == _COMMAND:
             payload = {"data": base64.b64encode(script.encode()).decode()}
-        spec = {"kind": "script", "payload": payload, "timeout": "86400s"}
+        spec = {"kind": "script", "payload": payload, "attemptTimeout": "86400s"}
         self._jobs[name].append(self._cluster.api.call("JobService/Enqueue", name, job=spec)["job"]["id"])
         return self._jobs[name][-1]
 
@@ -67,20 +69,19 @@ class Fleet:
 
         return eventually(poll, f"job {job_id} of {name} has finished", timeout=self._seconds + TIMEOUT)
 
-    def start_jobs(self, count: int, seconds: int = 0) -> None:
-        """Starts silent jobs on each worker. They run for `seconds`, and at least until `finish_jobs`."""
+    def start_jobs(self, count: int, seconds: int = 0, result_bytes: int = 1) -> None:
+        """Starts silent jobs on each worker. They run for `seconds`, and at least until `release_jobs`."""
         self._seconds = seconds
         script = f"sleep {seconds}; while [ ! -e {shlex.quote(str(self._gate))} ] && kill -0 $PPID; do sleep 1; done"
         for name in [*self.workers] * count:
-            self._enqueue(name, [do("sleep", seconds * 1000), do("hold", str(self._gate))], script)
+            self._enqueue(name, result_bytes, [do("sleep", seconds * 1000), do("hold", str(self._gate))], script)
         eventually(
             lambda: all(len(self._starts(name)) >= len(jobs) for name, jobs in self._jobs.items()), "all jobs run"
         )
 
     def run_short_jobs(self, count: int = 1, result_bytes: int = 1) -> None:
         """Runs jobs on each worker, and waits for them."""
-        instructions, script = [do("return", "x", repeat=result_bytes)], f"printf %{result_bytes}s x"
-        for name, job_id in [(name, self._enqueue(name, instructions, script)) for name in [*self.workers] * count]:
+        for name, job_id in [(name, self._enqueue(name, result_bytes)) for name in [*self.workers] * count]:
             self._finished(name, job_id)
 
     def _sessions(self, name: str) -> list[Any]:
@@ -99,9 +100,12 @@ class Fleet:
 
         return eventually(poll, f"{name} has a session with jobs")
 
+    def release_jobs(self) -> None:
+        self._gate.touch()
+
     def finish_jobs(self) -> None:
         """Checks that every job starts exactly once, succeeds, and is charged no crash."""
-        self._gate.touch()
+        self.release_jobs()
         for name, ids in self._jobs.items():
             jobs = [self._finished(name, job_id) for job_id in ids]
             for job in jobs:

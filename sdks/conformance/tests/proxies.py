@@ -24,6 +24,8 @@ from muster_harness import TIMEOUT
 QUIET_SECONDS = 90
 #: Longer than the default session TTL plus the time that a proxy needs to notice.
 NO_QUORUM_SECONDS = 25
+#: Shorter than the default reconnect grace.
+OUTAGE_SECONDS = 2
 
 also_default_nginx = pytest.mark.parametrize("proxy", [Nginx, HAProxy, DefaultNginx], indirect=True)
 
@@ -128,6 +130,16 @@ def test_busy_streams_lose_no_job(proxy, fleet, producers):
     assert (fleet.session_ids() != sessions) == isinstance(proxy, DefaultNginx)
     for _ in range(8):
         enqueue_with_each(producers, "x" * 200_000)
+
+
+@pytest.mark.parametrize("proxy", [DefaultNginx], indirect=True)
+def test_resent_reports_may_exceed_the_limit_of_a_stream(cluster, proxy, start_program, programs):
+    fleet = Fleet(cluster, start_program, programs, proxy.api, slots=8)
+    fleet.start_jobs(8, result_bytes=200_000)
+    with proxy.killed():
+        fleet.release_jobs()
+        time.sleep(OUTAGE_SECONDS)
+    fleet.finish_jobs()
 
 
 def test_reload_restarts_no_job(proxy, fleet):
