@@ -38,13 +38,10 @@ pub(crate) struct Verifier {
 }
 
 impl Verifier {
-    /// Returns the certificates that may issue others at `now`. rustls checks neither the validity nor the purpose of
-    /// a trust anchor.
-    fn authorities(&self, now: UnixTime) -> RootCertStore {
+    /// Returns the public roots, and the private roots that `is_trusted` selects.
+    fn roots(&self, is_trusted: impl Fn(&CertificateDer) -> bool) -> RootCertStore {
         let mut store = self.public_roots.clone();
-        let roots = self.private_roots.iter();
-        let valid = roots.filter(|root| parse(root).is_ok_and(|root| may_issue(&root, now.as_secs() as i64)));
-        store.add_parsable_certificates(valid.cloned());
+        store.add_parsable_certificates(self.private_roots.iter().filter(|root| is_trusted(root)).cloned());
         store
     }
 
@@ -58,13 +55,18 @@ impl Verifier {
         let certificate = parse(der).ok();
         let Some(certificate) = certificate.filter(|parsed| is_root || parsed.version() == X509Version::V1) else {
             let parsed = ParsedCertificate::try_from(der)?;
-            return verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                &self.authorities(now),
-                intermediates,
-                now,
-                self.algorithms.all,
-            );
+            let verify = |roots| {
+                verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, self.algorithms.all)
+            };
+            verify(self.roots(|_| true))?;
+            // rustls checks neither the validity nor the purpose of a root, and working relays may depend on that.
+            if verify(self.roots(|root| parse(root).is_ok_and(|root| may_issue(&root, now.as_secs() as i64)))).is_err()
+            {
+                tracing::warn!(
+                    "the issuer of the database's certificate has expired or is not a CA; replace it in sslrootcert"
+                );
+            }
+            return Ok(());
         };
         let (validity, now) = (certificate.validity(), now.as_secs() as i64);
         if now < validity.not_before.timestamp() {

@@ -47,7 +47,6 @@ openssl req -new -key pinned.key -subj /CN=staging.test -out pinned.csr
 echo basicConstraints=CA:FALSE >pinned.ext
 openssl x509 -req -in pinned.csr -signkey pinned.key -extfile pinned.ext -out pinned.crt
 issue by-pinned db.shop.test pinned
-issue by-pinned-v3 db.shop.test pinned subjectAltName=DNS:db.shop.test
 openssl x509 -in ca.crt -signkey ca.key $expired -out expired-ca.crt
 cp self.key expired.key
 openssl x509 -in self.crt -signkey self.key $expired -out expired.crt
@@ -156,7 +155,6 @@ async fn verify_full_accepts_the_same_certificates_as_psql() {
             &[
                 (host, "ca", true),
                 ("a.db.shop.test", "ca", false),
-                (host, "expired-ca", false),
                 (host, "impostor", false),
             ],
         ),
@@ -165,7 +163,6 @@ async fn verify_full_accepts_the_same_certificates_as_psql() {
         ("outside-v1", "", &[(host, "constrained", false)]),
         ("by-no-signing", "", &[(host, "no-signing", false)]),
         ("by-pinned", "", &[(host, "pinned", false)]),
-        ("by-pinned-v3", "", &[(host, "pinned", false)]),
         ("expired", "", &[(host, "expired", false)]),
     ] {
         server.present(certificate, settings).await;
