@@ -18,7 +18,8 @@ use tonic::codegen::{Service, http};
 use crate::server::status::to_status;
 
 /// The methods outside `JobService` whose requests carry jobs, job templates or the payload of new jobs.
-const METHODS_WITH_JOBS: [&str; 8] = [
+const METHODS_WITH_JOBS: [&str; 9] = [
+    "CopyJob",
     "CreateSchedule",
     "ExtendBatch",
     "OpenBatch",

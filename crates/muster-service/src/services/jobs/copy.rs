@@ -14,9 +14,13 @@ use crate::{convert, validate};
 fn is_copied(key: &str, payload: &v1::Payload) -> bool {
     match key {
         "muster-unset" => true,
-        "muster-event" => payload.content_type.starts_with("application/vnd.muster.encrypted"),
+        "muster-event" => is_encrypted(payload),
         _ => !key.starts_with("muster-"),
     }
+}
+
+fn is_encrypted(payload: &v1::Payload) -> bool {
+    payload.content_type.starts_with("application/vnd.muster.encrypted")
 }
 
 impl Api {
@@ -32,6 +36,7 @@ impl Api {
         let tenant = self.tenant_of_read(&caller.tenant)?;
         let row = self.find(tenant, id, caller.deadline).await?;
         self.notes().record_job_read(&caller.access, &row);
+        let keeps_payload = request.payload.is_none();
         let payload = match request.payload {
             Some(payload) => payload,
             None => self.payload_to_copy(&row.spec, caller.deadline).await?,
@@ -42,8 +47,13 @@ impl Api {
         job.unique = None;
         job.wait_for = row.spec.wait().map(|wait| Box::new(convert::events::wait(wait)));
         job.metadata.retain(|key, _| is_copied(key, &payload));
+        let is_bound_to_kind = keeps_payload && is_encrypted(&payload) && !job.metadata.contains_key("muster-event");
         job.payload = Some(payload);
-        if !request.kind.is_empty() {
+        if !request.kind.is_empty() && request.kind != job.kind {
+            validate::absent(
+                &[("kind", is_bound_to_kind)],
+                "the original's kind, for which the payload is encrypted",
+            )?;
             job.kind = request.kind;
         }
         if !request.queue.is_empty() {
