@@ -123,7 +123,8 @@ impl Sessions {
                 events.push((number, Event::Expire));
             } else if let (State::Retiring, Some(stream)) = (session.state, &mut session.stream) {
                 let bye = !pool.has_leases_of(number);
-                if (bye || stream.heartbeat_at <= now) && stream.try_send_quiet(bye) && bye {
+                let is_sent = (bye || stream.heartbeat_at <= now) && stream.try_send_quiet(bye);
+                if is_sent && bye {
                     session.deadline = Some(now + BYE_TIMEOUT);
                     events.push((number, Event::Bye));
                 }
@@ -153,7 +154,7 @@ impl Sessions {
         if let Some(resume) = &mut self.hello.resume {
             resume.sequence = resume.sequence.saturating_add(1);
             resume.leases = pool.held_leases();
-            delay = Some(jittered(self.retry_delay));
+            delay = (pool.has_leases() || self.retry_delay.is_zero()).then(|| jittered(self.retry_delay));
             self.retry_delay = (self.retry_delay + RETRY_STEP).min(RETRY_DELAY_MAX);
         }
         let handshake = stream::open(self.client.clone(), self.hello.clone(), delay);
