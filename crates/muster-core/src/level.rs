@@ -272,6 +272,10 @@ features! {
         Pacing,
         /// A restore ends the visibility timeout of each received SQS message, so that the receive counts.
         RestoreCountsReceives,
+        /// A bulk replay can include the older jobs of each unique key.
+        ReplayOlderJobs,
+        /// A worker that reconnects can move its leases to its new session.
+        ResumableSessions,
     }
 }
 

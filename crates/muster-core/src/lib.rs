@@ -92,7 +92,7 @@ pub use crate::jobs::debug::{DEBUG_KEY, DebugCommand, DebugRow};
 pub use crate::jobs::job::*;
 pub use crate::jobs::lineage::REPLAY_KEY;
 pub use crate::level::{FOURTH_RELEASE, Feature, LEVEL_MAX, LEVEL_MIN, SECOND_RELEASE, THIRD_RELEASE, level_means};
-pub use crate::long_running::{Detachment, LeaseCommand, LeaseRow, OUTAGE_GRACE, poller_id};
+pub use crate::long_running::{Detachment, LeaseCommand, LeaseRow, OUTAGE_GRACE, Resumed, poller_id};
 pub use crate::manual_actions::OperateCommand;
 pub use crate::memory::{BacklogShortage, MemoryBudget, MemoryCause, MemoryShortage, Shortage};
 pub use crate::notes::{

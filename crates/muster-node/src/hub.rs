@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
-use muster_core::{AuditedCall, Event, JobFilter, JobId, JobState, NodeId, SessionId, TenantId, Timestamp};
+use muster_core::{AuditedCall, Event, JobFilter, JobId, JobState, NodeId, Refusal, SessionId, TenantId, Timestamp};
 use muster_failpoint::failpoint;
 use muster_raft::{AppliedEntry, ApplySink, SessionAttempts};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::error::Error;
 use crate::feed::{JobFeed, JobFeeds};
 use crate::mailbox::Mailbox;
 use crate::metrics::{self, EntryCounts};
@@ -34,7 +35,7 @@ pub struct NodeHub {
     own: OnceLock<NodeId>,
     /// Whether this node is drained, and therefore accepts no new worker sessions.
     drained: watch::Sender<bool>,
-    links: RwLock<HashMap<SessionId, Arc<SharedSession>>>,
+    links: RwLock<HashMap<SessionId, Arc<SharedSession>, foldhash::fast::RandomState>>,
     watches: Arc<JobWatches>,
     feeds: Arc<JobFeeds>,
     /// Cancelled during the node's shutdown, when all job watches and change feeds are closed.
@@ -110,16 +111,19 @@ impl NodeHub {
         self.stopping.cancel();
     }
 
-    /// Registers a worker session, so that it receives its jobs from applied log entries. Returns false if the node
-    /// already has `max` sessions.
-    pub(crate) fn register(&self, link: Arc<SharedSession>, max: usize) -> bool {
+    /// Registers a worker session, so that it receives its jobs from applied log entries. Fails if the node already
+    /// has `limit` sessions, or a session with this id.
+    pub(crate) fn register(&self, link: Arc<SharedSession>, limit: usize) -> Result<(), Error> {
         let mut links = self.links.write();
-        if links.len() >= max {
-            return false;
+        if links.len() >= limit {
+            return Err(Error::TooManySessions { limit });
+        }
+        if links.contains_key(&link.id) {
+            return Err(Error::Refused(Refusal::SessionClosed));
         }
         links.insert(link.id, link);
         metrics::sessions(links.len());
-        true
+        Ok(())
     }
 
     pub(crate) fn unregister(&self, session: SessionId) {
@@ -190,6 +194,7 @@ impl NodeHub {
                 | Event::Published(_)
                 | Event::StepChanged(_)
                 | Event::Audited(_)
+                | Event::LeaseMoved { .. }
                 | Event::SessionOpened { .. } => {}
             }
         }

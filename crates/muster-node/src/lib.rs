@@ -61,8 +61,8 @@ pub use local::{
 pub use node::Node;
 pub use options::{CheckpointOptions, NodeOptions, RestartOptions};
 pub use session::{
-    PayloadFault, PayloadSource, ReportAck, SessionEnd, SessionHandle, SessionHello, SessionInput, SessionOutput,
-    SessionOver, SessionReceiver, SessionSender, Stop, StopReason, message_bytes,
+    PayloadFault, PayloadSource, Reconnect, ReportAck, SessionEnd, SessionHandle, SessionHello, SessionInput,
+    SessionOutput, SessionOver, SessionReceiver, SessionSender, Stop, StopReason, message_bytes,
 };
 pub use traces::TracingOptions;
 pub use watch::{JobChange, JobWatch};

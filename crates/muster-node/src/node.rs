@@ -5,17 +5,15 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use muster_core::{
-    Assignment, AttemptReport, Command, Feature, JobFilter, JobId, Millis, Note, NoteReply, Reply, ReportReply,
-    SessionId, SessionSpec, TenantId,
+    Assignment, AttemptReport, JobFilter, JobId, Millis, Note, NoteReply, ReportReply, SessionId, TenantId,
 };
-use muster_failpoint::failpoint;
 use muster_raft::{ProposeError, Raft};
 use ractor::{Actor, ActorRef};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::consensus::{SharedConsensus, read};
+use crate::consensus::SharedConsensus;
 use crate::context::Context;
 use crate::error::Error;
 use crate::feed::JobFeed;
@@ -25,19 +23,14 @@ use crate::local::HandlerRegistry;
 use crate::notes::{NoteRecipient, Notes, queue_note};
 use crate::options::NodeOptions;
 use crate::scheduler::SchedulerMsg;
-use crate::session::{SessionEnd, SessionHandle, SessionHello, SharedSession};
-use crate::sessions::SessionsMsg;
+use crate::session::{SessionEnd, SessionHandle, SessionHello, SharedSession, open_session};
+
 use crate::supervisor::{NodeSupervisor, SupervisorMsg};
 use crate::traces::TraceQueue;
 use crate::watch::JobWatch;
 
-/// The timeout for committing a new worker session. If the caller gives up earlier, dropping its future unregisters the
-/// session.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for closing all sessions gracefully when the node stops.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-const TTL_MIN: u64 = 1_000;
-const TTL_MAX: u64 = 600_000;
 
 /// A running node: its actors, sessions and local workers over one Raft member. Cheap to clone.
 #[derive(Clone)]
@@ -248,89 +241,4 @@ async fn all_ended(links: &[Arc<SharedSession>], timeout: Duration) {
         let _ = end.wait_for(Option::is_some).await;
     });
     let _ = tokio::time::timeout(timeout, futures::future::join_all(ends)).await;
-}
-
-/// Opens a session for a worker that runs inside this node.
-pub(crate) async fn open_local_session(context: &Arc<Context>, hello: SessionHello) -> Result<SessionHandle, Error> {
-    open_session(context, hello, true).await
-}
-
-pub(crate) async fn open_session(
-    context: &Arc<Context>,
-    hello: SessionHello,
-    local: bool,
-) -> Result<SessionHandle, Error> {
-    if context.is_stopping() {
-        return Err(Error::Stopping);
-    }
-    if context.hub.is_drained() {
-        return Err(Error::Drained);
-    }
-    if !(TTL_MIN..=TTL_MAX).contains(&hello.ttl) {
-        return Err(Error::Option {
-            field: "session ttl",
-            value: format!("{} ms", hello.ttl),
-            reason: format!("must be {TTL_MIN} to {TTL_MAX} ms"),
-        });
-    }
-    let session = SessionId(rand::random());
-    let ttl = Duration::from_millis(hello.ttl);
-    let reports_max = context.options.session_reports_max;
-    let link = SharedSession::new(session, ttl, hello.message_bytes_max, reports_max, local);
-    let link = Arc::new(link.fetching_from(context.hub.payloads()));
-    let limit = context.options.sessions_max;
-    // Register before proposing, because the entry may be applied before the reply arrives.
-    if !context.hub.register(Arc::clone(&link), limit) {
-        return Err(Error::TooManySessions { limit });
-    }
-    let registration = Registration {
-        context,
-        session,
-        keep: false,
-    };
-    let proposed_after = read(context.consensus.as_ref(), |core| core.meta().applied).unwrap_or(0);
-    let command = Command::OpenSession(Box::new(SessionSpec {
-        session,
-        node: context.options.node,
-        worker: hello.name,
-        class: hello.class,
-        ttl: hello.ttl,
-        proposed_after,
-        confirms_starts: hello.confirms_starts && context.has(Feature::Suspects),
-    }));
-    // If the outcome remains unknown, the session is never renewed and the leader ends it after its TTL.
-    failpoint!("session.open.before");
-    let reply = context
-        .consensus
-        .propose(command, Instant::now() + OPEN_TIMEOUT)
-        .await?;
-    failpoint!("session.open.after");
-    if let Reply::Refused(refusal) = reply {
-        return Err(Error::Refused(refusal));
-    }
-    registration.keep();
-    link.opened();
-    context.hub.sessions.cast(SessionsMsg::Opened(session));
-    Ok(SessionHandle::new(link, Arc::clone(context)))
-}
-
-/// A guard that removes a worker session from this node unless opening it succeeded, even if the caller is cancelled.
-struct Registration<'a> {
-    context: &'a Context,
-    session: SessionId,
-    keep: bool,
-}
-
-impl Registration<'_> {
-    fn keep(mut self) {
-        self.keep = true;
-    }
-}
-
-impl Drop for Registration<'_> {
-    fn drop(&mut self) {
-        if !self.keep {
-            self.context.hub.unregister(self.session);
-        }
-    }
 }

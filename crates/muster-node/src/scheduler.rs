@@ -325,11 +325,17 @@ impl LeaderState {
 }
 
 /// Returns the command that declares a worker session lost. A node reports its own silent workers, so if the leader has
-/// to do it, the session's node has failed or cannot reach the leader.
+/// to do it, the session's node has failed, has released the session or cannot reach the leader.
 fn lose(context: &Context, session: SessionId) -> Command {
-    let holder = read(context.consensus.as_ref(), |core| core.session_holder(session)).flatten();
-    match holder.filter(|holder| holder.node != context.options.node) {
-        Some(holder) => context.lose_with_node(session, context.consensus.received_by(holder.node)),
+    let view = read(context.consensus.as_ref(), |core| core.session(session)).flatten();
+    let received = view.and_then(|view| {
+        let other = Some(view.row.spec.node).filter(|node| *node != context.options.node);
+        view.row
+            .released
+            .or(other.map(|node| context.consensus.received_by(node)))
+    });
+    match received {
+        Some(received) => context.lose_with_node(session, received),
         None => Command::LoseSession { session },
     }
 }

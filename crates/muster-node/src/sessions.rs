@@ -1,10 +1,10 @@
 //! Supervises the session actors, detects silent workers, and renews this node's sessions with the leader.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_core::SessionId;
+use muster_core::{LeaseCommand, SessionId};
 use muster_failpoint::failpoint;
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use tokio::time::Instant;
@@ -314,18 +314,24 @@ async fn lose_orphans_of_last_run(context: Arc<Context>) {
 }
 
 /// Ends the worker sessions that the replicated state assigns to this node but that the node does not hold. Their
-/// streams broke when the node last stopped.
+/// streams broke when the node last stopped. A worker that can resume has until the leader expires its session.
 async fn lose_orphans(context: &Context) {
     let node = context.options.node;
     let orphans = read(context.consensus.as_ref(), |core| {
         let own = core.attached_sessions().filter(|row| row.spec.node == node);
-        own.map(|row| row.spec.session).collect::<BTreeSet<_>>()
+        own.map(|row| (row.spec.session, row.resumable))
+            .collect::<BTreeMap<_, _>>()
     });
-    for session in orphans.unwrap_or_default() {
+    for (session, resumable) in orphans.unwrap_or_default() {
         // A session is registered before it is proposed, so a session that is being opened is not an orphan.
         if context.hub.link(session).is_none() {
             failpoint!("session.orphan.before");
-            let command = context.lose_with_node(session, context.consensus.received_before_start());
+            let received = context.consensus.received_before_start();
+            let command = if resumable {
+                LeaseCommand::Release { session, received }.into()
+            } else {
+                context.lose_with_node(session, received)
+            };
             propose_with_retries(context, command, None).await;
         }
     }

@@ -300,6 +300,7 @@ pub(crate) async fn open(node: &Node, ttl: u64, credits: u32) -> SessionHandle {
         ttl,
         message_bytes_max: usize::MAX,
         confirms_starts: false,
+        reconnect: None,
     };
     let session = node.open_session(hello).await.unwrap();
     if credits > 0 {

@@ -7795,6 +7795,26 @@ pub mod monitoring_service_client {
         }
     }
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CopyJobRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub new_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(enumeration = "Priority", tag = "5")]
+    pub priority: i32,
+    #[prost(message, optional, tag = "6")]
+    pub payload: ::core::option::Option<Payload>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyJobResponse {
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<Enqueued>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplayJobsRequest {
     #[prost(string, repeated, tag = "1")]
@@ -7824,6 +7844,8 @@ pub struct StartReplayRequest {
     pub rate: ::core::option::Option<RateLimit>,
     #[prost(uint64, tag = "3")]
     pub limit: u64,
+    #[prost(bool, tag = "4")]
+    pub include_older: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartReplayResponse {
@@ -7956,6 +7978,30 @@ pub mod replay_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("muster.v1.ReplayService", "StartReplay"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn copy_job(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CopyJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CopyJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.ReplayService/CopyJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.ReplayService", "CopyJob"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -10322,6 +10368,26 @@ pub struct WorkerHello {
     pub message_bytes_max: u32,
     #[prost(bool, tag = "9")]
     pub confirms_starts: bool,
+    #[prost(message, optional, tag = "10")]
+    pub reconnect_grace: ::core::option::Option<::prost_types::Duration>,
+    #[prost(message, optional, tag = "11")]
+    pub resume: ::core::option::Option<WorkerResume>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkerResume {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub token: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "2")]
+    pub sequence: u32,
+    #[prost(message, repeated, tag = "3")]
+    pub leases: ::prost::alloc::vec::Vec<HeldLease>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HeldLease {
+    #[prost(string, tag = "1")]
+    pub job_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub fence: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WorkerKind {
@@ -10480,6 +10546,10 @@ pub struct WorkerWelcome {
     pub node_id: u64,
     #[prost(message, optional, tag = "3")]
     pub session_ttl: ::core::option::Option<::prost_types::Duration>,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub resume_token: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "5")]
+    pub resumed: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeFrame {

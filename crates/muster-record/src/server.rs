@@ -381,6 +381,22 @@ pub enum Effect {
     },
     /// The default job options of a queue or job kind were set.
     Defaults(Box<Defaults>),
+    /// A worker asked to keep its leases in a new session. The effects of the request follow.
+    Resumed {
+        /// The new session.
+        session: Id,
+        /// The fencing tokens of the leases that the worker listed.
+        fences: Vec<u64>,
+    },
+    /// A lease was moved to another session.
+    LeaseMoved {
+        /// The running job.
+        job: Id,
+        /// The fencing token of the lease.
+        fence: u64,
+        /// The new session.
+        session: Id,
+    },
     /// An operator drained a worker.
     WorkerDrained {
         /// The worker's session.

@@ -166,6 +166,18 @@ fn fixtures_decode_and_encode_unchanged() {
 }
 
 #[test]
+fn resumption_encoding_is_stable() {
+    let (batch, replies) = leases::resumption();
+    check("batch-resumption-2", &batch, &encode_batch(&batch).unwrap(), |bytes| {
+        decode_batch(bytes).unwrap()
+    });
+    let encoded = encode_replies(&replies).unwrap();
+    check("replies-resumption-2", &replies, &encoded, |bytes| {
+        decode_replies(bytes).unwrap()
+    });
+}
+
+#[test]
 fn suspect_encoding_is_stable() {
     let batch = suspects::batch();
     check("batch-suspects-2", &batch, &encode_batch(&batch).unwrap(), |bytes| {
@@ -349,6 +361,7 @@ fn samples_cover_every_command_and_reply() {
         Reply::Signalled { .. } => 24,
         Reply::Handled(_) => 25,
         Reply::LeaseEnds { .. } => 26,
+        Reply::Resumed(_) => 27,
     };
     let complete = |numbers: BTreeSet<usize>| numbers.iter().copied().eq(0..numbers.len());
     let commands = [
@@ -365,6 +378,7 @@ fn samples_cover_every_command_and_reply() {
     let replies: BTreeSet<_> = [
         samples::replies(),
         leases::replies(),
+        leases::resumption().1,
         suspects::replies(),
         steps::replies(),
         sqs::replies(),
@@ -373,5 +387,5 @@ fn samples_cover_every_command_and_reply() {
     .iter()
     .map(reply)
     .collect();
-    assert!(complete(replies.clone()) && replies.len() == 27, "{replies:?}");
+    assert!(complete(replies.clone()) && replies.len() == 28, "{replies:?}");
 }

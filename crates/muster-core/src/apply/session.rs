@@ -77,7 +77,7 @@ impl Core {
         }
     }
 
-    pub(super) fn quiet_session(&mut self, id: SessionId) -> Reply {
+    pub(crate) fn quiet_session(&mut self, id: SessionId) -> Reply {
         if let Some(number) = self.session_of.get(&id).copied()
             && !self.sessions[number].row.quiet
         {

@@ -118,7 +118,8 @@ impl Core {
                 .iter()
                 .map(|job| u64::from(self.jobs[*job].spec.options.slots));
             same("slots used by a session's jobs", session.held, slots.sum())?;
-            holds(session.held <= row.granted_total, || {
+            // Leases that were moved from another session use no credits.
+            holds(row.resumable || session.held <= row.granted_total, || {
                 format!("session {:032x} runs more than it was granted", id.0)
             })?;
             leases += session.leases.len() as u64;

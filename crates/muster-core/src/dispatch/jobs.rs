@@ -147,15 +147,7 @@ impl Core {
     /// also updates the kind's mean run time.
     pub(crate) fn attempt_ended(&mut self, lane: LaneRef, run: &Run, started_at: Timestamp, learn: bool) {
         let class = self.sessions[run.session].class;
-        let session = &mut self.sessions[run.session];
-        session.held -= u64::from(self.dispatch.lanes[lane].slots);
-        let leases = &mut session.leases;
-        leases.swap_remove(run.held as usize);
-        if let Some(moved) = leases.get(run.held as usize).copied()
-            && let Some(other) = &mut self.jobs[moved].run
-        {
-            other.held = run.held;
-        }
+        self.remove_lease(run.session, run.held, self.dispatch.lanes[lane].slots);
         if self.sessions[run.session].row.detached {
             self.entry.detached.push(run.session);
             self.dispatch.lanes[lane].fetcher_seen_at = self.meta.now;

@@ -221,4 +221,29 @@ impl Core {
         session.leases.push(job);
         (session.row.spec.session, session.leases.len() as u32 - 1)
     }
+
+    /// Removes the lease at `position` from a session's list, and frees its slots.
+    pub(super) fn remove_lease(&mut self, number: SessionRef, position: u32, slots: u32) {
+        let session = &mut self.sessions[number];
+        session.held -= u64::from(slots);
+        session.leases.swap_remove(position as usize);
+        if let Some(moved) = session.leases.get(position as usize).copied()
+            && let Some(other) = &mut self.jobs[moved].run
+        {
+            other.held = position;
+        }
+    }
+
+    /// Moves a running job's lease to another session of the same class, which leaves limits and shares unchanged.
+    pub(crate) fn move_lease(&mut self, job: JobRef, to: SessionRef) {
+        let slots = self.dispatch.lanes[self.jobs[job].lane].slots;
+        let Some(run) = &mut self.jobs[job].run else { return };
+        let (from, position) = (run.session, run.held);
+        let session = &mut self.sessions[to];
+        (run.session, run.holder, run.held) = (to, session.row.spec.session, session.leases.len() as u32);
+        session.leases.push(job);
+        session.held += u64::from(slots);
+        self.remove_lease(from, position, slots);
+        self.mark_job(job);
+    }
 }

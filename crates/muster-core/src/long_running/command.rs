@@ -72,6 +72,24 @@ pub enum LeaseCommand {
         /// The time from now until the lease ends.
         time_left: Millis,
     },
+    /// Opens a resumable session, moves the listed leases to it from the worker's earlier sessions, and closes those.
+    /// Proposed by the new session's node. A duplicate changes nothing. Rejected if the worker has a later session.
+    /// Requires [`crate::Feature::ResumableSessions`].
+    Resume {
+        /// The new session, whose id identifies the worker; see [`SessionId::with_sequence`].
+        session: SessionSpec,
+        /// The leases that the worker holds. Its other leases are handed back.
+        leases: Vec<LeaseId>,
+    },
+    /// Stops assigning jobs to a session that its node no longer serves. The leases remain valid until the worker resumes
+    /// or the leader expires the session. Requires [`crate::Feature::ResumableSessions`].
+    Release {
+        /// The session whose stream has ended.
+        session: SessionId,
+        /// The last log entry whose leases count as crashes if the session expires; 0 if the node ended the stream
+        /// deliberately.
+        received: LogIndex,
+    },
 }
 
 impl From<LeaseCommand> for Command {

@@ -13,6 +13,9 @@ mod lease;
 mod outage;
 #[cfg(test)]
 mod outage_tests;
+mod resume;
+#[cfg(test)]
+mod resume_tests;
 mod row;
 mod stuck;
 #[cfg(test)]
@@ -23,6 +26,7 @@ use fetch::Pollers;
 pub use fetch::poller_id;
 pub use lease::Detachment;
 pub use outage::OUTAGE_GRACE;
+pub use resume::Resumed;
 pub use row::LeaseRow;
 
 use crate::apply::End;
@@ -92,6 +96,8 @@ impl Core {
                 lease,
                 time_left,
             } => return self.end_lease_after(&tenant, job, lease, time_left),
+            LeaseCommand::Resume { session, leases } => return self.resume_session(session, leases),
+            LeaseCommand::Release { session, received } => self.release_session(session, received)?,
             LeaseCommand::AbandonFetch { session } => self.abandon_fetch(session),
             LeaseCommand::ExtendAfterOutage => self.extend_after_outage(),
             LeaseCommand::LoseWithNode { session, .. } if self.is_detached(session) => {}

@@ -78,7 +78,7 @@ impl Core {
         }
     }
 
-    fn drain_worker(&mut self, id: SessionId) -> Result<Reply, Refusal> {
+    pub(crate) fn drain_worker(&mut self, id: SessionId) -> Result<Reply, Refusal> {
         let number = self.session_of.get(&id).copied().ok_or(Refusal::SessionClosed)?;
         if !self.sessions[number].row.drained {
             self.make_quiet(number);

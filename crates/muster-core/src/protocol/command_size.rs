@@ -117,6 +117,7 @@ impl Command {
                 }
                 Self::Detach(detachment) => ID_BYTES + detachment.leases.len() * ID_BYTES,
                 Self::Lease(command) => match &**command {
+                    LeaseCommand::Resume { session, leases } => session_bytes(session) + leases.len() * ID_BYTES,
                     LeaseCommand::Fetch { session, .. } | LeaseCommand::RepeatableFetch { session, .. } => {
                         session_bytes(session)
                     }

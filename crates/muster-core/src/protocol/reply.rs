@@ -13,6 +13,7 @@ use crate::defaults::JobDefaults;
 use crate::event::Published;
 use crate::history::Removal;
 use crate::jobs::job::{JobRow, JobSpec, JobState};
+use crate::long_running::Resumed;
 use crate::memory::{BacklogShortage, MemoryShortage};
 use crate::notes::NoteReply;
 use crate::protocol::command::TenantSettings;
@@ -145,6 +146,8 @@ pub enum Reply {
         /// When the lease ends, which is earlier than requested if the attempt times out first.
         at: Timestamp,
     },
+    /// The reply to `LeaseCommand::Resume`.
+    Resumed(Box<Resumed>),
 }
 
 /// The result of a successful or duplicate enqueue.
@@ -540,6 +543,15 @@ pub enum Event {
     WorkerDrained {
         /// The worker's session.
         session: SessionId,
+    },
+    /// A worker that reconnected moved a lease to its new session.
+    LeaseMoved {
+        /// The new session.
+        session: SessionId,
+        /// The running job.
+        job: JobId,
+        /// The lease, whose id does not change.
+        lease: LeaseId,
     },
     /// A batch of jobs changed.
     BatchChanged(Box<BatchChanged>),

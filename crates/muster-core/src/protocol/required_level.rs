@@ -52,6 +52,9 @@ impl Command {
             },
             Self::Cancelling(_) => in_apply(Feature::CancelGrace),
             Self::Dead(command) => match &**command {
+                DeadCommand::Redrive(redrive) if redrive.include_older => {
+                    field(Feature::ReplayOlderJobs, "include_older")
+                }
                 DeadCommand::Redrive(redrive) if redrive.replay => field(Feature::Replays, "replay"),
                 DeadCommand::Redrive(_) => in_apply(Feature::DeadGroups),
                 _ => None,
@@ -77,6 +80,9 @@ impl Command {
             },
             Self::Lease(command) => match **command {
                 LeaseCommand::ConfirmStart { .. } => field(Feature::Suspects, "job_id"),
+                LeaseCommand::Resume { .. } | LeaseCommand::Release { .. } => {
+                    field(Feature::ResumableSessions, "hello.resume")
+                }
                 LeaseCommand::SetEnd { .. } => field(Feature::SetLeaseEnd, "SetLeaseEnd"),
                 _ => None,
             },

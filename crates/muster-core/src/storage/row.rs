@@ -408,6 +408,8 @@ pub struct TenantRow {
     pub purged_at: Timestamp,
     /// The jobs that may run to completion although the tenant's backlog is full, each with the hash of its queue and kind.
     pub finishing: Vec<(JobId, u64)>,
+    /// The hashes of the kinds whose follow-up jobs have exhausted the backlog. They do not start while it is exhausted.
+    pub overgrown: Vec<u64>,
 }
 
 /// A tenant's fair-queueing state in one fleet: the workers that serve the same tenants, queues and kinds.
@@ -516,6 +518,11 @@ pub struct SessionRow {
     pub drained: bool,
     /// Whether the session represents a polling worker between its calls. Such a session never has leases.
     pub poller: bool,
+    /// Whether the worker can move the session's leases to a new session after its stream has ended.
+    pub resumable: bool,
+    /// Set once the node has stopped serving the session: the last log entry whose leases count as crashes if the
+    /// worker does not resume.
+    pub released: Option<LogIndex>,
 }
 
 impl SessionRow {
@@ -531,6 +538,8 @@ impl SessionRow {
             detached: false,
             drained: false,
             poller: false,
+            resumable: false,
+            released: None,
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::consensus::read;
 use crate::context::Context;
 use crate::error::Error;
 
-use crate::node::open_session;
+use crate::session::open_session;
 
 use crate::propose::{RetryOutcome, propose_with_retries};
 use crate::session::{SessionEnd, SessionHandle, SessionHello, SessionInput};

@@ -17,7 +17,7 @@ use super::handler::{Handler, HandlerError, JobContext, WorkerDefinition};
 use crate::RESULT_BYTES_MAX;
 use crate::context::Context;
 use crate::error::Error;
-use crate::node::open_local_session;
+use crate::session::open_local_session;
 use crate::session::{
     SessionHandle, SessionHello, SessionInput, SessionOutput, SessionReceiver, SessionSender, StopReason,
 };
@@ -195,6 +195,7 @@ async fn open(context: Arc<Context>, definition: WorkerDefinition, worker: Actor
             ttl: TTL.as_millis() as u64,
             message_bytes_max: usize::MAX,
             confirms_starts: false,
+            reconnect: None,
         };
         match open_local_session(&context, hello).await {
             Ok(handle) => {

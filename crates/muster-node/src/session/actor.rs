@@ -1,6 +1,7 @@
 //! The actor that proposes one worker session's reports, free slots and close to Raft.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use muster_core::{Command, Feature, LeaseCommand, Refusal, Reply, ReportReply};
 use muster_failpoint::failpoint;
@@ -9,12 +10,16 @@ use tokio::time::Instant;
 
 use super::inbox::{NextProposal, ReportBatch};
 use super::outages::Outages;
+use super::reconnect::wait_for_worker;
 use super::shared::{Departure, SharedSession};
 use super::types::SessionEnd;
 use crate::context::Context;
 use crate::notes::flush_notes_of;
 use crate::propose::{RetryOutcome, propose_with_retries};
 use crate::task::OwnedTask;
+
+/// How long a node tries to renew a session before it releases the session.
+const LAST_RENEWAL_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Messages to the actor that proposes a worker session's commands.
 #[derive(Debug)]
@@ -120,6 +125,17 @@ async fn propose(
         // the outcomes.
         flush_notes_of(&context, &batch.reports).await;
     }
+    if let NextProposal::Close(end) = step
+        && let Some(grace) = reconnect_grace(&context, &link)
+    {
+        match end {
+            // If the worker resumes, the session's actor stops and aborts this task.
+            SessionEnd::Disconnected => wait_for_worker(&context, &link, grace).await,
+            SessionEnd::Bye | SessionEnd::Lost => {}
+            // Give the worker a whole TTL to find another node.
+            _ => drop(tokio::time::timeout(LAST_RENEWAL_TIMEOUT, context.consensus.vouch(vec![session])).await),
+        }
+    }
     let command = match &step {
         NextProposal::Report(batch) => Command::Report {
             session,
@@ -156,16 +172,25 @@ async fn propose(
 }
 
 /// Returns the command that ends a worker session. Its running attempts count as crashes only if the worker received
-/// them and then disappeared while the cluster had no outage.
+/// them and then disappeared while the cluster had no outage. If this node ends the stream, a worker that can resume
+/// keeps its leases.
 fn close_command(context: &Context, outages: &Outages, link: &SharedSession, end: SessionEnd) -> Command {
     let (session, Departure { at, delivered }) = (link.id, link.departure());
-    if end != SessionEnd::Lost || outages.explain(at, link.ttl) {
+    let is_lost = matches!(end, SessionEnd::Lost | SessionEnd::Disconnected);
+    if !is_lost && end != SessionEnd::Bye && reconnect_grace(context, link).is_some() {
+        LeaseCommand::Release { session, received: 0 }.into()
+    } else if !is_lost || outages.explain(at, link.ttl) {
         Command::CloseSession { session }
     } else if context.has(Feature::LeaseCommands) {
         LeaseCommand::LoseWorker { session, delivered }.into()
     } else {
         Command::LoseSession { session }
     }
+}
+
+/// Returns the worker's grace period, if both the worker and the cluster support resumption.
+fn reconnect_grace(context: &Context, link: &SharedSession) -> Option<Duration> {
+    link.reconnect_grace.filter(|_| context.has(Feature::ResumableSessions))
 }
 
 fn replied_message(batch: &ReportBatch, reply: Reply, link: &SharedSession) -> SessionMsg {

@@ -22,6 +22,8 @@ pub struct SessionOver;
 pub struct SessionHandle {
     /// The session's id.
     pub id: SessionId,
+    /// Whether the session has replaced the worker's earlier sessions.
+    pub resumed: bool,
     sender: SessionSender,
     receiver: SessionReceiver,
 }
@@ -42,9 +44,10 @@ pub struct SessionReceiver {
 }
 
 impl SessionHandle {
-    pub(crate) fn new(link: Arc<SharedSession>, context: Arc<Context>) -> Self {
+    pub(crate) fn new(link: Arc<SharedSession>, context: Arc<Context>, resumed: bool) -> Self {
         Self {
             id: link.id,
+            resumed,
             sender: SessionSender {
                 link: Arc::clone(&link),
                 context,
@@ -72,6 +75,13 @@ impl SessionHandle {
     /// payload is being downloaded.
     pub(crate) fn keep_order(&self, in_order: bool) {
         self.sender.link.keep_order(in_order);
+    }
+
+    /// Makes the session yield a message, if necessary an empty one, whenever the leader has renewed it. This keeps
+    /// proxies from closing the stream. A timer would not do, because workers take any message as proof that their
+    /// leases are valid.
+    pub fn announce_renewals(&self) {
+        self.sender.link.announce_renewals();
     }
 
     /// Requests a graceful close, which takes effect even if the handle is then dropped.
@@ -147,12 +157,12 @@ async fn ended(link: &SharedSession) -> SessionEnd {
 
 impl Drop for SessionSender {
     fn drop(&mut self) {
-        self.link.ask_close(SessionEnd::Lost);
+        self.link.disconnect();
     }
 }
 
 impl Drop for SessionReceiver {
     fn drop(&mut self) {
-        self.link.ask_close(SessionEnd::Lost);
+        self.link.disconnect();
     }
 }

@@ -3,8 +3,9 @@
 //! The outbox needs no limit of its own: jobs are limited by the worker's free slots, acknowledgements by admitted
 //! reports, and stop requests by leases.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
+use foldhash::fast::RandomState;
 use muster_core::{Assignment, JobId, LeaseId, LogIndex};
 use tokio::time::Instant;
 
@@ -51,16 +52,16 @@ pub(crate) struct Outbox {
     too_large: Vec<Assignment>,
     acks: VecDeque<ReportAck>,
     stops: VecDeque<Stop>,
-    held: HashMap<LeaseId, Held>,
+    held: HashMap<LeaseId, Held, RandomState>,
     /// The most recently finished attempts, oldest first.
     recent: VecDeque<(JobId, LeaseId)>,
     /// The leases of jobs that could not be delivered to the worker, until the report that ends their attempt is
     /// committed. The worker never learns of these leases.
-    unsent: HashSet<LeaseId>,
+    unsent: HashSet<LeaseId, RandomState>,
     /// Jobs whose payloads must be downloaded from object storage before they can be sent to the worker.
     to_download: VecDeque<Assignment>,
     /// The leases of the jobs whose payloads are waiting to be downloaded or are being downloaded.
-    awaiting_payload: HashSet<LeaseId>,
+    awaiting_payload: HashSet<LeaseId, RandomState>,
     /// The lease of the job whose payload is being downloaded or is waiting to be sent. There is only one at a time, so
     /// that a slow worker cannot fill the node's memory.
     fetched: Option<LeaseId>,
@@ -71,6 +72,8 @@ pub(crate) struct Outbox {
     /// `Some` once an operator has drained the worker, so that it receives no more jobs. The value is true until the
     /// worker has been notified.
     drained: Option<bool>,
+    /// `Some` if the worker gets a message after each renewal of its session. The value is true while one is due.
+    renewed: Option<bool>,
     /// The highest log index of any lease that was sent to the worker.
     sent: LogIndex,
     closed: bool,
@@ -85,15 +88,16 @@ impl Outbox {
             too_large: Vec::new(),
             acks: VecDeque::new(),
             stops: VecDeque::new(),
-            held: HashMap::new(),
+            held: HashMap::default(),
             recent: VecDeque::new(),
-            unsent: HashSet::new(),
+            unsent: HashSet::default(),
             to_download: VecDeque::new(),
-            awaiting_payload: HashSet::new(),
+            awaiting_payload: HashSet::default(),
             fetched: None,
             in_order: false,
             leave: false,
             drained: None,
+            renewed: None,
             sent: 0,
             closed: false,
         }
@@ -125,6 +129,14 @@ impl Outbox {
             if known {
                 self.stops.push_back(stop);
             }
+        }
+    }
+
+    /// Records leases whose jobs the worker has already received.
+    pub(crate) fn adopt(&mut self, leases: &BTreeMap<LeaseId, JobId>, since: Instant) {
+        for (&lease, &job) in leases {
+            self.held.insert(lease, Held { job, since });
+            self.sent = self.sent.max(lease.index);
         }
     }
 
@@ -220,7 +232,8 @@ impl Outbox {
             later.append(&mut self.stops);
             self.stops = later;
         }
-        (!output.is_empty()).then_some(output)
+        let renewed = self.renewed.as_mut().is_some_and(std::mem::take);
+        (renewed || !output.is_empty()).then_some(output)
     }
 
     /// Hides the lease of an undeliverable job from the worker, which receives no job, stop request or acknowledgement
@@ -293,6 +306,14 @@ impl Outbox {
         self.drained.get_or_insert(true);
     }
 
+    pub(crate) fn announce_renewals(&mut self) {
+        self.renewed = Some(false);
+    }
+
+    pub(crate) fn notify_renewed(&mut self) {
+        self.renewed = self.renewed.and(Some(true));
+    }
+
     pub(crate) fn close(&mut self) {
         self.closed = true;
     }
@@ -305,7 +326,7 @@ impl Outbox {
         self.sent
     }
 
-    pub(crate) fn held(&self) -> &HashMap<LeaseId, Held> {
+    pub(crate) fn held(&self) -> &HashMap<LeaseId, Held, RandomState> {
         &self.held
     }
 }

@@ -3,6 +3,7 @@
 //! Jobs pass from `apply` directly to the outbox. The actor only proposes commands, and finds the whole session here
 //! after a restart.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -23,6 +24,9 @@ use super::types::{ReportAck, SessionEnd, SessionInput, SessionOutput, Stop, Sto
 use crate::mailbox::Mailbox;
 use crate::metrics;
 
+/// The longest time between two renewals of a session, which is well below the idle timeouts of common proxies.
+const RENEWAL_MAX: Duration = Duration::from_secs(15);
+
 /// When a worker session was first asked to close, and which leases its worker had been sent by then. Determines
 /// whether its running attempts count as crashes.
 #[derive(Clone, Copy, Debug)]
@@ -36,6 +40,8 @@ pub(crate) struct Departure {
 pub(crate) struct SharedSession {
     pub id: SessionId,
     pub ttl: Duration,
+    /// How long the leases survive a broken stream, if the worker can resume.
+    pub reconnect_grace: Option<Duration>,
     /// The largest message that the worker accepts.
     message_bytes_max: usize,
     payloads: Option<PayloadSource>,
@@ -74,6 +80,7 @@ impl SharedSession {
         Self {
             id,
             ttl,
+            reconnect_grace: None,
             message_bytes_max,
             payloads: None,
             local,
@@ -219,6 +226,29 @@ impl SharedSession {
         self.departure();
         self.inbox.lock().close(end);
         self.poke();
+    }
+
+    /// Handles the end of the worker's stream. If the worker can resume, the session receives no more jobs until then.
+    pub(crate) fn disconnect(&self) {
+        if self.reconnect_grace.is_none() {
+            return self.ask_close(SessionEnd::Lost);
+        }
+        if self.close_as(SessionEnd::Disconnected) == SessionEnd::Disconnected {
+            self.touch();
+            self.inbox.lock().quieten();
+            self.ask_close(SessionEnd::Disconnected);
+        }
+    }
+
+    /// Ends the stream to the worker after the queued messages, although the session stays open.
+    pub(super) fn end_output(&self) {
+        self.outbox.lock().close();
+        self.ready.notify_one();
+    }
+
+    /// Records the leases that the worker received through earlier sessions.
+    pub(crate) fn adopt(&self, leases: &BTreeMap<LeaseId, JobId>) {
+        self.outbox.lock().adopt(leases, Instant::now());
     }
 
     /// Returns when the session started to close and which leases its worker had been sent by then. The first call
@@ -436,7 +466,7 @@ impl SharedSession {
 
     // ---- heartbeats and renewal ----
 
-    fn touch(&self) {
+    pub(super) fn touch(&self) {
         self.last_seen.store(self.age(Instant::now()), Ordering::Release);
     }
 
@@ -454,11 +484,19 @@ impl SharedSession {
 
     /// Returns when the session should next be renewed with the leader.
     pub(crate) fn renew_at(&self) -> Instant {
-        self.created_at + Duration::from_millis(self.last_renewed.load(Ordering::Acquire)) + self.ttl / 3
+        self.created_at
+            + Duration::from_millis(self.last_renewed.load(Ordering::Acquire))
+            + RENEWAL_MAX.min(self.ttl / 3)
     }
 
     pub(crate) fn vouched(&self, now: Instant) {
         self.last_renewed.store(self.age(now), Ordering::Release);
+        self.outbox.lock().notify_renewed();
+        self.ready.notify_one();
+    }
+
+    pub(crate) fn announce_renewals(&self) {
+        self.outbox.lock().announce_renewals();
     }
 }
 

@@ -2,6 +2,8 @@
 
 use muster_core::{Assignment, AttemptReport, JobId, LeaseId, Millis, Name, Note, ReportReply, WorkerClass};
 
+use super::reconnect::Reconnect;
+
 /// The parameters with which a worker opens a session.
 #[derive(Clone, Debug)]
 pub struct SessionHello {
@@ -16,6 +18,8 @@ pub struct SessionHello {
     /// Whether the worker confirms that it is starting a job that is suspected of crashing workers, so that a crash can
     /// be attributed to that job.
     pub confirms_starts: bool,
+    /// Set if the worker can keep its leases when it reconnects.
+    pub reconnect: Option<Reconnect>,
 }
 
 /// A message from a worker to its session: outcome reports, free slots, job progress and requests. An empty message is
@@ -96,6 +100,8 @@ pub enum SessionEnd {
     /// The worker was silent for too long, its stream broke, or the leader expired the session. Its leases are
     /// reclaimed.
     Lost,
+    /// The stream of a worker that can resume broke. Its leases are reclaimed unless it resumes within its grace period.
+    Disconnected,
     /// The node is stopping. The worker should connect to another node.
     Shutdown,
     /// The node is drained and the worker did not leave in time. The worker should connect to another node.

@@ -17,6 +17,7 @@ fn hello() -> SessionHello {
         ttl: 10_000,
         message_bytes_max: usize::MAX,
         confirms_starts: false,
+        reconnect: None,
     }
 }
 

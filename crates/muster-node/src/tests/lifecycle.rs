@@ -58,6 +58,7 @@ async fn oversized_job_fails_without_affecting_other_jobs() {
         ttl: 10_000,
         message_bytes_max: 64 << 10,
         confirms_starts: false,
+        reconnect: None,
     };
     let mut session = node.open_session(hello).await.unwrap();
     let credits = SessionInput {
@@ -242,6 +243,7 @@ async fn stopping_node_closes_its_sessions() {
         ttl: 10_000,
         message_bytes_max: usize::MAX,
         confirms_starts: false,
+        reconnect: None,
     });
     assert!(matches!(again.await, Err(crate::Error::Stopping)));
 }

@@ -9,4 +9,5 @@ mod lifecycle;
 mod local;
 mod outage;
 mod real;
+mod resume;
 mod silence;

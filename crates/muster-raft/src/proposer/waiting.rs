@@ -81,7 +81,7 @@ pub(super) struct Waiting {
     others: Queue,
     /// The queues of calls that add new jobs, per tenant or forwarding node. An empty queue is retained while its start
     /// tag is ahead of virtual time.
-    lines: HashMap<Shareholder, Queue>,
+    lines: HashMap<Shareholder, Queue, foldhash::fast::RandomState>,
     /// The tenants and forwarding nodes that have new jobs waiting, ordered by start tag. The first is served next.
     by_tag: BTreeSet<(u64, Shareholder)>,
     /// The fair-queueing start tag shared by all calls that add new jobs. It is compared with the tag of `others` to
@@ -246,7 +246,7 @@ impl Waiting {
         }
         self.tenants.on_idle();
         if self.lines.capacity() > RETAINED_CAPACITY {
-            self.lines = HashMap::new();
+            self.lines = HashMap::default();
         }
         self.lines.clear();
         if self.others.calls.is_empty() {

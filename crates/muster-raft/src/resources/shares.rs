@@ -21,7 +21,7 @@ pub struct Shareholder(pub(crate) u64);
 /// up memory.
 #[derive(Debug)]
 pub struct Shares<const N: usize> {
-    held: Mutex<HashMap<Shareholder, [usize; N]>>,
+    held: Mutex<HashMap<Shareholder, [usize; N], foldhash::fast::RandomState>>,
     hasher: RandomState,
 }
 

@@ -167,14 +167,7 @@ pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, comman
             session: detachment.session.into(),
             lease_for: detachment.lease_for,
         }),
-        (Command::Lease(command), Reply::Done) if **command == LeaseCommand::ExtendAfterOutage => {
-            effects.push(Effect::LeasesExtended);
-        }
-        (Command::Lease(command), Reply::StartConfirmed { .. }) => {
-            if let LeaseCommand::ConfirmStart { job, .. } = **command {
-                effects.push(Effect::StartConfirmed { job: job.into() });
-            }
-        }
+        (Command::Lease(command), _) => lease_effects(effects, command, reply),
         (Command::Rollout(command), Reply::Done) => effects.push(rollouts_and_alerts::rollout(command)),
         (Command::Batch(command), Reply::Done) => effects.extend(batches_and_events::batch_command_effect(command)),
         (Command::Workflow(command), Reply::WorkflowCancelled { .. }) => {
@@ -214,6 +207,26 @@ pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, comman
                 });
             }
         }
+        _ => {}
+    }
+}
+
+fn lease_effects(effects: &mut Vec<Effect>, command: &LeaseCommand, reply: &Reply) {
+    match (command, reply) {
+        (LeaseCommand::ExtendAfterOutage, Reply::Done) => effects.push(Effect::LeasesExtended),
+        (&LeaseCommand::ConfirmStart { job, .. }, Reply::StartConfirmed { .. }) => {
+            effects.push(Effect::StartConfirmed { job: job.into() });
+        }
+        (LeaseCommand::Resume { session, leases }, Reply::Resumed(_)) => {
+            session_opened(effects, session);
+            effects.push(Effect::Resumed {
+                session: session.session.into(),
+                fences: leases.iter().map(|lease| lease.fence()).collect(),
+            });
+        }
+        (&LeaseCommand::Release { session, .. }, Reply::Done) => effects.push(Effect::SessionQuiet {
+            session: session.into(),
+        }),
         _ => {}
     }
 }

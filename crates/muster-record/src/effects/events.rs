@@ -120,6 +120,11 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
                 effects.extend([Effect::Entered { job, state }, Effect::Waits { job, until }]);
             }
         }
+        Event::LeaseMoved { session, job, lease } => effects.push(Effect::LeaseMoved {
+            job: (*job).into(),
+            fence: lease.fence(),
+            session: (*session).into(),
+        }),
         Event::WorkerDrained { session } => effects.push(Effect::WorkerDrained {
             session: (*session).into(),
         }),

@@ -247,7 +247,10 @@ impl Cause {
             Command::LoseSession { .. } => How::Crashed,
             _ => How::TimedOut,
         };
-        let undelivered = why == How::Preempted && !matches!(command, Command::CloseSession { .. });
+        let undelivered = match command {
+            Command::Lease(command) => why == How::Preempted && !matches!(**command, LeaseCommand::Resume { .. }),
+            other => matches!(other, Command::Detach(_)),
+        };
         let priority = match command {
             Command::SetPriority { priority, .. } => Some(*priority),
             Command::Once { command, .. } => Self::of(command).priority,

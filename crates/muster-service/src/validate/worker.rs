@@ -1,11 +1,13 @@
 //! Validates messages from workers.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use muster_core::{
     ANY_KIND, AttemptOutcome, AttemptReport, JobError, JobId, KindVersions, LeaseId, Name, Note, Progress, WorkerClass,
     is_name,
 };
-use muster_node::{SessionHello, SessionInput};
+use muster_node::{Reconnect, SessionHello, SessionInput};
 use muster_proto::v1;
 use muster_raft::AbandonedAttempt;
 
@@ -15,8 +17,8 @@ use super::{field, step};
 use crate::bounds::{
     CHECKPOINT_BYTES_MAX, CREDITS_MAX, ERROR_CLASS_BYTES_MAX, ERROR_DETAILS_BYTES_MAX, ERROR_MESSAGE_BYTES_MAX,
     FETCH_SLOTS_MAX, MESSAGE_BYTES_MAX, PROGRESS_MESSAGE_BYTES_MAX, PROGRESS_UNIT_BYTES_MAX, RESULT_BYTES_MAX,
-    SESSION_TTL_DEFAULT, SESSION_TTL_MAX, SESSION_TTL_MIN, SPAN_MAX, WORKER_ATTEMPTS_MAX, WORKER_KINDS_MAX,
-    WORKER_MESSAGE_BYTES_DEFAULT, WORKER_MESSAGE_BYTES_MIN, WORKER_NAME_BYTES_MAX, WORKER_NAMES_MAX,
+    RESUMED_LEASES_MAX, SESSION_TTL_DEFAULT, SESSION_TTL_MAX, SESSION_TTL_MIN, SPAN_MAX, WORKER_ATTEMPTS_MAX,
+    WORKER_KINDS_MAX, WORKER_MESSAGE_BYTES_DEFAULT, WORKER_MESSAGE_BYTES_MIN, WORKER_NAME_BYTES_MAX, WORKER_NAMES_MAX,
 };
 use crate::errors::Reason;
 use crate::errors::Violation;
@@ -51,7 +53,48 @@ pub(crate) fn hello(hello: v1::WorkerHello, tenant: &Name) -> Result<SessionHell
             WORKER_MESSAGE_BYTES_DEFAULT,
         )? as usize),
         confirms_starts: hello.confirms_starts,
+        reconnect: reconnect(hello.reconnect_grace.as_ref(), hello.resume)?,
     })
+}
+
+fn reconnect(
+    grace: Option<&prost_types::Duration>,
+    resume: Option<v1::WorkerResume>,
+) -> Result<Option<Reconnect>, Violation> {
+    let grace = Duration::from_millis(field::span("hello.reconnect_grace", grace, 0, SESSION_TTL_MAX, 0)?);
+    let Some(resume) = resume else {
+        return Ok((!grace.is_zero()).then(|| Reconnect::new(grace)));
+    };
+    if grace.is_zero() {
+        return Err(field::required(
+            "hello.reconnect_grace",
+            "more than 0 if hello.resume is set",
+        ));
+    }
+    if resume.sequence == 0 {
+        return Err(field::required("hello.resume.sequence", "1 or more"));
+    }
+    let token = resume.token[..].try_into().map_err(|_| {
+        let given = format!("{} bytes", resume.token.len());
+        Violation::new(
+            Reason::OutOfRange,
+            "hello.resume.token",
+            given,
+            "the 32 bytes of a welcome's resume_token",
+        )
+    })?;
+    field::count("hello.resume.leases", resume.leases.len(), RESUMED_LEASES_MAX)?;
+    let leases = resume.leases.iter().map(|held| {
+        let job = field::job_id("hello.resume.leases.job_id", &held.job_id)?;
+        Ok((LeaseId::from_fence(held.fence), job))
+    });
+    let leases = leases.collect::<Result<_, Violation>>()?;
+    Ok(Some(Reconnect {
+        grace,
+        token,
+        sequence: resume.sequence,
+        leases,
+    }))
 }
 
 /// Validates the request of a polling worker, and converts it to the session parameters that a streaming worker sends

@@ -1,6 +1,8 @@
 //! Samples of the lease commands and the memory budget, which release 0.3 introduced.
 
-use muster_core::{Command, CommandBatch, LeaseCommand, MemoryBudget, MemoryShortage, Refusal, Reply, SessionId};
+use muster_core::{
+    Command, CommandBatch, LeaseCommand, LeaseId, MemoryBudget, MemoryShortage, Refusal, Reply, Resumed, SessionId,
+};
 
 use crate::samples;
 
@@ -39,4 +41,29 @@ pub(crate) fn replies() -> Vec<Reply> {
         Reply::Fetched { index: 50 },
         Reply::Refused(Refusal::MemoryFull(shortage.into())),
     ]
+}
+
+/// Returns the commands and the reply with which a worker keeps its leases, from release 0.5.
+pub(crate) fn resumption() -> (CommandBatch, Vec<Reply>) {
+    let [lost, cancelled] = [1, 2].map(|position| LeaseId { index: 50, position });
+    let commands = [
+        LeaseCommand::Release {
+            session: SessionId(8),
+            received: 50,
+        },
+        LeaseCommand::Resume {
+            session: samples::session(),
+            leases: vec![lost, cancelled],
+        },
+    ];
+    let missed = Resumed {
+        lost: vec![lost],
+        cancelled: vec![cancelled],
+        drained: true,
+    };
+    let commands = commands.map(Command::from).into();
+    (
+        CommandBatch { commands, ..batch() },
+        vec![Reply::Resumed(Box::new(missed))],
+    )
 }

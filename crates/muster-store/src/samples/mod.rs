@@ -358,6 +358,7 @@ fn redrive() -> Redrive {
         limit: 1_000,
         payload: Some(NewPayload::Merged(Bytes::from_static(b"{\"to\":\"b@example.org\"}"))),
         replay: false,
+        include_older: false,
     }
 }
 

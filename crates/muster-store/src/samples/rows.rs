@@ -34,6 +34,8 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
                 detached: true,
                 drained: true,
                 poller: false,
+                resumable: false,
+                released: None,
             }),
         ),
         ("row-ended", Row::Ended(ended())),
@@ -293,6 +295,7 @@ fn tenant() -> TenantRow {
         purged_jobs: 9,
         purged_at: 1_700_000_000_900,
         finishing: Vec::new(),
+        overgrown: Vec::new(),
     }
 }
 

@@ -144,6 +144,7 @@ impl SqsCall {
                 ttl: SESSION_TTL_DEFAULT,
                 message_bytes_max: MESSAGE_BYTES_MAX,
                 confirms_starts: false,
+                reconnect: None,
             };
             let session = |attempt: &str| SessionId(derive_id(&[&queue.generation.to_le_bytes(), attempt.as_bytes()]));
             let lease_for = Some(options.visibility)

@@ -83,11 +83,15 @@ impl Api {
             access.check(Right::Work, name)?;
             self.tenant_id(name, deadline).await?;
         }
+        let token = hello.reconnect.as_ref().map(|reconnect| reconnect.token.to_vec());
         let session = self.node().open_session(hello).await.map_err(Error::from)?;
+        session.announce_renewals();
         let welcome = v1::WorkerWelcome {
             session_id: convert::session_id(session.id.0),
             node_id: self.raft().node(),
             session_ttl: Some(convert::duration(session.ttl())),
+            resume_token: token.unwrap_or_default().into(),
+            resumed: session.resumed,
         };
         let (sender, receiver) = session.split();
         let failure = Arc::new(OnceLock::new());
@@ -223,7 +227,9 @@ fn outputs(raft: Raft, receiver: SessionReceiver, failure: Failure) -> ResponseS
             Some(SessionEnd::Shutdown) => Error::Stopping,
             Some(SessionEnd::Drained) => Error::Drained,
             Some(SessionEnd::Failed) => Error::NotDone("the session failed on this node; open a new one".to_owned()),
-            Some(SessionEnd::Lost) | None => Error::Refused(muster_core::Refusal::SessionClosed),
+            Some(SessionEnd::Lost | SessionEnd::Disconnected) | None => {
+                Error::Refused(muster_core::Refusal::SessionClosed)
+            }
         };
         Some((Err(error.into()), None))
     })

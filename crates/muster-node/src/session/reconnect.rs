@@ -1,0 +1,82 @@
+//! The identity and the grace period of a worker whose leases survive a broken stream.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use muster_core::{JobId, LeaseId, Resumed, SessionId};
+use sha2::{Digest, Sha256};
+use tokio::time::Instant;
+
+use super::outbox::Delivery;
+use super::shared::SharedSession;
+use super::types::{Stop, StopReason};
+use crate::context::Context;
+
+/// How often a grace period checks whether the cluster has a leader.
+const GRACE_STEP: Duration = Duration::from_millis(250);
+
+/// The part of a hello that lets a worker keep its leases when it reconnects.
+#[derive(Clone)]
+pub struct Reconnect {
+    /// How long the leases survive a broken stream. At most the session's TTL applies.
+    pub grace: Duration,
+    /// The secret that identifies the worker.
+    pub token: [u8; 32],
+    /// 0 in the worker's first session, and higher in each later one.
+    pub sequence: u32,
+    /// The leases that the worker holds, with their jobs.
+    pub leases: BTreeMap<LeaseId, JobId>,
+}
+
+impl fmt::Debug for Reconnect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Reconnect").field(&self.session()).finish()
+    }
+}
+
+impl Reconnect {
+    /// Creates the identity of a worker that connects for the first time.
+    pub fn new(grace: Duration) -> Self {
+        Self {
+            grace,
+            token: rand::random(),
+            sequence: 0,
+            leases: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the id of the new session. Ids are public, so they contain only a hash of the token.
+    pub(super) fn session(&self) -> SessionId {
+        let hash = Sha256::digest(self.token);
+        SessionId(u128::from_be_bytes(std::array::from_fn(|at| hash[at]))).with_sequence(self.sequence)
+    }
+
+    pub(super) fn notifications(&self, missed: &Resumed) -> Delivery {
+        let lost = missed.lost.iter().map(|lease| (*lease, StopReason::LeaseLost));
+        let cancelled = missed.cancelled.iter().map(|lease| (*lease, StopReason::Cancel));
+        let stops = lost.chain(cancelled).filter_map(|(lease, reason)| {
+            let job = *self.leases.get(&lease)?;
+            Some(Stop { job, lease, reason })
+        });
+        Delivery {
+            stops: stops.collect(),
+            drained: missed.drained,
+            ..Delivery::default()
+        }
+    }
+}
+
+/// Keeps a session alive for `grace`, not counting the time in which this node is paused or has no leader.
+pub(super) async fn wait_for_worker(context: &Context, link: &SharedSession, mut grace: Duration) {
+    link.end_output();
+    let mut checked_at = Instant::now();
+    while !grace.is_zero() {
+        link.touch();
+        tokio::time::sleep(grace.min(GRACE_STEP)).await;
+        let elapsed = std::mem::replace(&mut checked_at, Instant::now()).elapsed();
+        if context.consensus.has_leader() {
+            grace = grace.saturating_sub(elapsed.min(2 * GRACE_STEP));
+        }
+    }
+}
