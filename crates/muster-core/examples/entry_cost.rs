@@ -378,6 +378,7 @@ fn redrive(log: &mut Log, n: u64) {
         limit: 0,
         payload: None,
         replay: false,
+        include_older: false,
     };
     log.one(DeadCommand::Redrive(redrive.into()));
 }

@@ -256,8 +256,9 @@ describe("durable functions", { concurrency: 4 }, () => {
     assert.match(error.message, /^Step "stuck" could not be opened: DEADLOCK/);
   });
 
-  test("a full quota snoozes the job without reaching the handler, and the children still finish", async (t) => {
-    await cluster.call("TenantService/CreateTenant", { tenant: { name: "small", quota: { jobsMax: 1 } } });
+  test("the enqueue rate snoozes the job without reaching the handler, and the children still finish", async (t) => {
+    const quota = { enqueueRate: { count: 1, period: "2s" } };
+    await cluster.call("TenantService/CreateTenant", { tenant: { name: "small", quota } });
     const client = new Muster({ address: cluster.address, timeout: "90s", tenant: "small" });
     const [parent, child] = [defineJob("quota"), defineJob("quota.child")];
     void run(

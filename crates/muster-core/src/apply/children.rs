@@ -7,6 +7,7 @@ use crate::batch::Entrance;
 use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobSpec, JobState, Origin};
+use crate::level::Feature;
 use crate::memory::Claim;
 use crate::protocol::ids::LeaseId;
 use crate::protocol::reply::Refusal;
@@ -27,18 +28,34 @@ impl Core {
         if let Some((at, refusal)) =
             self.as_children_of(number, Claim::Wait, |core| core.first_refusal(&children, Some(number)))
         {
+            let lacks_room = matches!(refusal, Refusal::MemoryFull(_));
+            if lacks_room && self.jobs[number].spec.options.expires_in != 0 && self.has(Feature::Pacing) {
+                // The job started in time, so it must not expire while it waits for room.
+                self.set_starved(number, true);
+            }
             return self.end_attempt(
                 number,
                 refused(at, &refusal, &self.refusal_text(&refusal)),
                 Some(reported),
             );
         }
+        let (tenant, parent) = (self.tenant_of_job(number), self.jobs[number].spec.clone());
+        let multiplies = children.len() > 1;
         // Finish the parent first, because the children may need its quota or its unique key.
         let state = self.end_attempt(number, Ending::Succeeded(result), Some(reported));
         for child in children {
             self.with_claim(Claim::Wait, |core| core.enqueue_admitted(child));
         }
+        if multiplies {
+            self.stop_if_overgrown(tenant, &parent);
+        }
         state
+    }
+
+    /// Returns whether a job that is being admitted is part of its parent's success. Rejecting it would repeat the parent,
+    /// so it is accepted whenever it can wait on disk.
+    pub(crate) fn is_follow_up(&self, spec: &JobSpec) -> bool {
+        self.entry.claim == Claim::Wait && spec.origin == Origin::Parent && spec.parent_step().is_none()
     }
 
     /// Prepares `child` as the child of the running job at position `number`.
@@ -139,43 +156,67 @@ mod tests {
     }
 
     #[test]
-    fn follow_ups_exceed_a_full_quota_instead_of_repeating_their_parent() {
-        for (level, state) in [(FOURTH_RELEASE, JobState::Retrying), (LEVEL_MAX, JobState::Succeeded)] {
-            let mut bed = Harness::at_level(level);
-            bed.open(1, 1);
-            bed.enqueue(job(1));
-            bed.enqueue(job(2));
-            bed.jobs_max(2);
-            assert_eq!(
-                bed.end(1, with_children(vec![job(3), job(4)])),
-                ReportReply::Accepted(state)
-            );
+    fn no_combination_of_limits_repeats_a_parent_since_release_0_4() {
+        let limits: [fn(&mut Harness); 4] = [
+            |bed| bed.jobs_max(1),
+            |bed| bed.suspend("default"),
+            |bed| bed.memory_limit = 100,
+            |bed| bed.backlog_limit = 100,
+        ];
+        for chosen in 1..1 << limits.len() {
+            for level in [FOURTH_RELEASE, LEVEL_MAX] {
+                let mut bed = Harness::at_level(level);
+                bed.open(1, 1);
+                bed.enqueue(job(1));
+                (0..limits.len())
+                    .filter(|at| chosen >> at & 1 == 1)
+                    .for_each(|at| limits[at](&mut bed));
+                let mut large = job(4);
+                large.payload.data = vec![0; 20_000].into();
+                let reply = bed.end(1, with_children(vec![job(2), with_keys(job(3), &["key"]), large]));
+                assert_eq!(
+                    reply == ReportReply::Accepted(JobState::Succeeded),
+                    level == LEVEL_MAX,
+                    "limits {chosen:04b}"
+                );
+            }
         }
+    }
+
+    #[test]
+    fn kind_that_outgrows_the_backlog_waits_until_there_is_room() {
+        let mut bed = running(job(1));
+        (bed.backlog_limit, bed.comparisons_left) = (100, 0);
+        let mut child = job(0);
+        child.payload.data = vec![0; 250_000].into();
+        let children = (2..400).map(|id| JobSpec {
+            id: JobId(id),
+            ..child.clone()
+        });
+        assert_eq!(
+            bed.end(1, with_children(children.collect())),
+            ReportReply::Accepted(JobState::Succeeded)
+        );
+        assert!(bed.started().is_empty());
+        bed.backlog_limit = 1 << 30;
+        bed.tick();
+        assert!(!bed.started().is_empty());
     }
 
     #[test]
     fn rejected_child_prevents_siblings_and_parent_success() {
         let mut bed = running(job(1));
-        bed.enqueue(job(2));
-        bed.jobs_max(2);
+        let mut lost = job(3);
+        lost.put_in_batch(JobId(9), Entrance::Outside);
         assert_eq!(
-            bed.end(1, with_children((10..13).map(job).collect())),
+            bed.end(1, with_children(vec![job(2), lost])),
             ReportReply::Accepted(JobState::Dead)
         );
         let error = bed.ended(1).error.unwrap();
         assert!(
-            &*error.class == CHILD_REFUSED && error.message.starts_with("children[2]"),
+            &*error.class == CHILD_REFUSED && error.message.starts_with("children[1]"),
             "{error:?}"
         );
-        bed.enqueue(job(3));
-        let mut lost = job(5);
-        lost.put_in_batch(JobId(9), Entrance::Outside);
-        assert_eq!(
-            bed.end(3, with_children(vec![lost])),
-            ReportReply::Accepted(JobState::Dead)
-        );
-        bed.suspend("default");
-        bed.end(2, with_children(vec![job(6)]));
-        assert_eq!((bed.row(2).failures, bed.core.live().total()), (0, 1));
+        assert_eq!(bed.core.live().total(), 0);
     }
 }

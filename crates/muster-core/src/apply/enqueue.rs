@@ -222,7 +222,9 @@ impl Core {
                 Err(conflict(holder, "idempotency_key"))
             };
         }
-        self.check_not_suspended(tenant)?;
+        if !self.is_follow_up(spec) {
+            self.check_not_suspended(tenant)?;
+        }
         spec.check_blob()?;
         if spec.may_lose_blob(self.meta.now) {
             // As with a stale history search, the caller's preparation is out of date and must be repeated.

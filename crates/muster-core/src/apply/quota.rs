@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use crate::batch::Entrance;
 use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, Origin};
@@ -35,17 +36,16 @@ impl Core {
         let owner = &self.tenants[tenant];
         let freed = instead_of.map_or(0, |number| self.jobs[number].spec.memory());
         self.check_memory(owner.row.id, self.demand_of(owner.row.id, spec).less(freed))?;
-        let quota = &owner.row.settings.quota;
-        if quota.is_unbounded() {
+        let Some(quota) = self.quota_for(tenant, spec) else {
             return Ok(());
-        }
+        };
         let mut used = owner.quota_use();
         if let Some(number) = instead_of {
             used.jobs -= 1;
             used.bytes -= self.jobs[number].spec.bytes();
         }
         let admitted = quota.admit(&mut used, (0, 0), self.bytes_of_new(tenant, spec), self.meta.now);
-        admitted.or_else(|excess| self.reject_excess(tenant, spec, excess))
+        admitted.map_err(|excess| self.quota_exceeded(tenant, excess))
     }
 
     /// Checks one job of an all-or-nothing enqueue against its tenant's memory share and quota, and adds it to
@@ -60,10 +60,9 @@ impl Core {
         let owner = &self.tenants[tenant];
         planned.demand = planned.demand + self.demand_of(owner.row.id, spec);
         self.check_memory(owner.row.id, planned.demand - planned.freed)?;
-        let quota = &owner.row.settings.quota;
-        if quota.is_unbounded() {
+        let Some(quota) = self.quota_for(tenant, spec) else {
             return Ok(());
-        }
+        };
         let (used, own) = planned
             .quotas
             .entry(tenant)
@@ -71,39 +70,33 @@ impl Core {
         used.jobs -= u64::from(replaces_job);
         let bytes = self.bytes_of_new(tenant, spec);
         let admitted = quota.admit(used, *own, bytes, self.meta.now);
-        // An excess that is tolerated must not hide an excess that the call causes on its own.
-        let alone = || {
-            quota.admit(
-                &mut QuotaUse {
-                    jobs: own.0,
-                    bytes: own.1,
-                    arrival: 0,
-                },
-                *own,
-                bytes,
-                self.meta.now,
-            )
-        };
-        let admitted = if self.entry.claim == Claim::New {
-            admitted
-        } else {
-            alone().and(admitted)
-        };
         *own = (own.0 + 1, own.1.saturating_add(bytes));
-        admitted.or_else(|excess| self.reject_excess(tenant, spec, excess))
+        admitted.map_err(|excess| self.quota_exceeded(tenant, excess))
     }
 
-    /// Returns the error for a job that exceeds a quota. Follow-up jobs and the jobs of an awaited event are rejected only if
-    /// they could never fit, because the jobs that fill the quota cannot finish without them.
-    fn reject_excess(&self, tenant: TenantRef, spec: &JobSpec, excess: Excess) -> Result<(), Refusal> {
-        let is_needed = matches!(spec.origin, Origin::Parent | Origin::Event) && spec.parent_step().is_none();
-        if is_needed && self.entry.claim != Claim::New && excess.retry_after != 0 {
-            return Ok(());
+    /// Returns the bounds that apply to a job, if any. The jobs that fill a quota may be unable to finish without the jobs
+    /// that they create, so only the rate applies to those, and only if their creator can wait for it.
+    fn quota_for(&self, tenant: TenantRef, spec: &JobSpec) -> Option<Quota> {
+        let quota = &self.tenants[tenant].row.settings.quota;
+        if quota.is_unbounded() {
+            return None;
         }
-        Err(Refusal::QuotaExceeded {
-            tenant: self.tenants[tenant].row.name.clone(),
-            excess,
-        })
+        let is_derived = self.entry.claim != Claim::New && matches!(spec.origin, Origin::Parent | Origin::Event);
+        let extends_batch = spec
+            .batch()
+            .is_some_and(|place| matches!(place.entrance, Entrance::Attempt(_)));
+        if (is_derived && spec.parent_step().is_some()) || (extends_batch && self.has(Feature::Pacing)) {
+            return Some(Quota {
+                enqueue_rate: quota.enqueue_rate,
+                ..Quota::default()
+            });
+        }
+        (!is_derived).then_some(*quota)
+    }
+
+    fn quota_exceeded(&self, tenant: TenantRef, excess: Excess) -> Refusal {
+        let tenant = self.tenants[tenant].row.name.clone();
+        Refusal::QuotaExceeded { tenant, excess }
     }
 
     /// Returns the bytes that a job will count towards its tenant's quota once it is accepted, including a retained
@@ -149,10 +142,7 @@ impl Core {
             ..Quota::default()
         };
         let admitted = quota.admit(&mut owner.quota_use(), (0, 0), 0, self.meta.now);
-        admitted.map_err(|excess| Refusal::QuotaExceeded {
-            tenant: owner.row.name.clone(),
-            excess,
-        })
+        admitted.map_err(|excess| self.quota_exceeded(tenant, excess))
     }
 
     /// Consumes an enqueue rate token for an accepted job. The usage of the job and byte quotas is derived from the

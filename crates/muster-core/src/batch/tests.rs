@@ -234,6 +234,20 @@ fn cancel_takes_1000_jobs_per_entry_and_spares_others() {
 }
 
 #[test]
+fn loader_extends_its_batch_on_a_full_quota() {
+    let mut bed = running(1);
+    bed.jobs_max(1);
+    let (loader, mut added) = (bed.row(1), job(2));
+    added.put_in_batch(
+        loader.spec.batch().unwrap().batch,
+        Entrance::Attempt(loader.lease.unwrap().id),
+    );
+    added.extras.get_or_insert_default().parent = Some(JobId(1));
+    bed.enqueue(added);
+    assert_eq!(bed.core.live().total(), 2);
+}
+
+#[test]
 fn callbacks_bypass_quota_and_suspension() {
     let mut bed = running(1);
     bed.jobs_max(1);

@@ -102,17 +102,18 @@ fn matching_rules_create_jobs_exactly_once() {
 
 #[test]
 fn rejected_event_has_no_effect_and_can_be_retried() {
-    let mut bed = Harness::new();
+    let mut bed = Harness::at_level(FOURTH_RELEASE);
     bed.all(vec![set("one", &[], job(0)), set("two", &[], job(0))]);
     bed.enqueue(waiting(1, |_| {}));
-    // An awaited event is rejected only if its own jobs exceed the quota.
+
     bed.jobs_max(1);
     assert!(matches!(
         publish(&mut bed, "a", "order-7"),
         Reply::Refused(Refusal::QuotaExceeded { .. })
     ));
     assert_eq!(bed.events, []);
-    bed.jobs_max(2);
+    // From this level, the quota admits an awaited event.
+    bed.one(Command::SetLevel { level: LEVEL_MAX });
     publish(&mut bed, "a", "order-7");
     assert_eq!(bed.core.live().available, 3);
 }

@@ -123,9 +123,13 @@ impl Core {
         if !self.has(Feature::Pacing) {
             return self.legacy_memory() + self.dispatch.gates().of_jobs() as u64 * GATE_MEMORY;
         }
-        // The limiters of queues and kinds are not replicated: a restored node lacks those whose rule was deleted.
-        let limiters = self.dispatch.gates().of_jobs() as u64 - self.overhead.limit_keys;
-        self.replicated_memory() + self.evictable_memory() + limiters * GATE_MEMORY - self.paged
+        self.replicated_memory() + self.evictable_memory() + self.local_limiter_memory() - self.paged
+    }
+
+    /// Returns the memory of the limiters of queues and kinds. They are not replicated: a restored node lacks those whose
+    /// rule was deleted.
+    pub(super) fn local_limiter_memory(&self) -> u64 {
+        (self.dispatch.gates().of_jobs() as u64 - self.overhead.limit_keys) * GATE_MEMORY
     }
 
     /// Returns the memory that is charged to tenants, which is the same on all replicas. It includes the payloads that this

@@ -165,17 +165,15 @@ impl Core {
     /// Returns the memory budget for new commands, based on this node's usage and the cluster's memory `limit` for live
     /// jobs, and on its `backlog` limit. A limit of 0 means unlimited, and the result is `None` if nothing is limited.
     pub fn memory_budget(&self, limit: u64, backlog: u64) -> Option<MemoryBudget> {
-        let used = self.memory() + self.dirty.copied * COPY_SURCHARGE;
-        // Evictable jobs give way to anything that is admitted.
-        let yielding = if self.has(Feature::Pacing) {
-            self.evictable_memory().saturating_sub(self.cold.unevicted)
-        } else {
-            0
-        };
+        let copies = self.dirty.copied * COPY_SURCHARGE;
         let ceiling = if limit == 0 {
             u64::MAX
+        } else if self.has(Feature::Pacing) {
+            // Evictable jobs give way to anything that is admitted.
+            let unevicted = self.evictable_memory().min(self.cold.unevicted);
+            (limit + self.paged).saturating_sub(self.local_limiter_memory() + unevicted + copies)
         } else {
-            (limit + self.replicated_memory() + yielding).saturating_sub(used)
+            (limit + self.replicated_memory()).saturating_sub(self.memory() + copies)
         };
         let backlog = if self.has(Feature::ColdJobs) { backlog } else { 0 };
         (limit != 0 || backlog != 0).then_some(MemoryBudget {
@@ -209,7 +207,13 @@ impl Core {
         if self.entry.claim == Claim::New {
             return Demand::carried(size);
         }
-        let is_pinned = spec.pins_job_of(size) || spec.wait().is_some();
+        let is_follow_up = self.is_follow_up(spec);
+        let is_pinned = spec.wait().is_some()
+            || if is_follow_up {
+                spec.pins_deferred_job_of(size)
+            } else {
+                spec.pins_job_of(size)
+            };
         let memory = if is_pinned || self.leaves_overhead(TenantRef::of(tenant), spec) {
             size
         } else {
@@ -226,7 +230,7 @@ impl Core {
             Origin::Parent => Demand {
                 memory,
                 backlog: 0,
-                growth: size,
+                growth: if is_follow_up { 0 } else { size },
             },
             _ => Demand {
                 memory,

@@ -11,7 +11,7 @@ use crate::cold::LOAD_BYTES_MAX;
 use crate::collections::refs::{JobRef, LaneRef, Position, TenantRef};
 use crate::core::Core;
 use crate::dispatch::Lane;
-use crate::jobs::job::Origin;
+use crate::jobs::job::{JobSpec, Origin};
 use crate::jobs::live::Job;
 use crate::level::Feature;
 use crate::memory::MemoryCause;
@@ -82,7 +82,7 @@ impl Core {
             && options.required_labels.is_empty()
             && options.preferred_labels.is_empty());
         if ((needs_lane && self.dispatch.lanes()[self.jobs[number].lane].jobs <= SHARERS_MAX)
-            || (spec.origin == Origin::Cancel && spec.has_large_payload()))
+            || (matches!(spec.origin, Origin::Cancel | Origin::Parent) && spec.has_large_payload()))
             && self.has(Feature::Pacing)
             && spec.sqs().is_none()
             && self.jobs[number].shortage().is_none()
@@ -152,27 +152,48 @@ impl Core {
         let lane = &self.dispatch.lanes()[number];
         let (tenant, owner) = (lane.tenant, &self.tenants[lane.tenant]);
         let kind = &owner.kinds[lane.kind];
-        if mark == NOT_GROWN {
-            // An idle kind gets one job at a time, because the started jobs of other kinds may be waiting for it.
-            let has_turn = || owner.live.running == 0 || self.check_growth(tenant, Claim::New, 1).is_ok();
-            return self.may_double_growth(tenant) || (kind.running + kind.delayed == 0 && has_turn());
+        if owner.row.overgrown.contains(&digest(&kind.name)) && self.check_growth(tenant, Claim::Wait, 1).is_err() {
+            return false;
         }
-        if self.check_growth(tenant, Claim::Derived, 1).is_ok() {
+        let (claim, places) = match mark {
+            NOT_GROWN if self.may_double_growth(tenant) => return true,
+            NOT_GROWN if kind.running > 0 => return false,
+            // An idle kind gets one job at a time, because the started jobs may be waiting for it.
+            NOT_GROWN => (Claim::New, usize::from(owner.live.running == 0)),
+            _ => (Claim::Derived, FINISHING_PER_KIND),
+        };
+        if self.check_growth(tenant, claim, 1).is_ok() {
             return true;
         }
         // If all jobs took turns, they would all grow and none would finish. A few therefore run to completion.
         let (group, finishing) = (
-            digest(&(&self.queues[lane.queue].name, &kind.name)),
+            digest(&(&self.queues[lane.queue].name, &kind.name, mark)),
             &owner.row.finishing,
         );
-        let has_place = finishing.len() < FINISHING_MAX
-            && finishing.iter().filter(|(_, own)| *own == group).count() < FINISHING_PER_KIND;
-        let Some(job) = has_place.then(|| self.first_of(tenant, number)).flatten() else {
+        let has_place =
+            finishing.len() < FINISHING_MAX && finishing.iter().filter(|(_, own)| *own == group).count() < places;
+        let Some(job) = self.first_of(tenant, number) else {
             return false;
         };
+        let is_finishing = self.is_finishing(tenant, job);
+        if is_finishing || !has_place {
+            return is_finishing;
+        }
         self.tenants[tenant].row.finishing.push((self.jobs[job].spec.id, group));
         self.mark_tenant(tenant);
         true
+    }
+
+    /// Stops the kind of a finished job if its follow-up jobs have exhausted the backlog. Other kinds continue and make room.
+    pub(crate) fn stop_if_overgrown(&mut self, tenant: TenantRef, parent: &JobSpec) {
+        let is_exhausted = self.has(Feature::Pacing) && self.check_growth(tenant, Claim::Wait, 1).is_err();
+        let (kind, overgrown) = (digest(&parent.kind), &mut self.tenants[tenant].row.overgrown);
+        if is_exhausted != overgrown.contains(&kind) {
+            overgrown.retain(|other| *other != kind);
+            overgrown.truncate(FINISHING_MAX);
+            overgrown.extend(is_exhausted.then_some(kind));
+            self.mark_tenant(tenant);
+        }
     }
 
     /// Returns available deferred jobs to their own lanes while their tenants have room. Each log entry starts with a
@@ -203,10 +224,10 @@ impl Core {
             let lane = &self.dispatch.lanes()[number];
             let (tenant, of_kind) = (lane.tenant, waiting.entry((lane.tenant, lane.kind)).or_default());
             let mark = lane.canary;
-            let most = if lane.shortage() == Some(Shortage::Backlog) {
-                SUPPLY
-            } else {
-                MOVES_MAX.into()
+            let most = match mark {
+                NO_MEMORY => MOVES_MAX.into(),
+                NOT_GROWN if !self.may_double_growth(tenant) => 1,
+                _ => SUPPLY,
             };
             for _ in 0..most.min(lane.available() as u64) {
                 let may_release = self.may_move_more()

@@ -105,7 +105,12 @@ impl JobSpec {
 
     /// Returns whether a job of this size is pinned even if it waits for nothing.
     pub(crate) fn pins_job_of(&self, size: u64) -> bool {
-        self.is_anchored() || self.has_large_payload() || size > COLD_JOB_MAX
+        self.has_large_payload() || self.pins_deferred_job_of(size)
+    }
+
+    /// Returns whether a job of this size stays in memory even while it is deferred.
+    pub(super) fn pins_deferred_job_of(&self, size: u64) -> bool {
+        self.is_anchored() || size > COLD_JOB_MAX
     }
 
     /// Returns the size of the event that the job received after it was accepted.

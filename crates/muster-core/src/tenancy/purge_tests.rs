@@ -167,6 +167,7 @@ fn add_automation(bed: &mut Harness) {
         limit: 0,
         payload: None,
         replay: false,
+        include_older: false,
     };
     accept(bed, DeadCommand::Redrive(Box::new(redrive)));
 }

@@ -170,6 +170,7 @@ impl Tenant {
             purged_jobs: 0,
             purged_at: 0,
             finishing: Vec::new(),
+            overgrown: Vec::new(),
         })
     }
 

@@ -564,6 +564,7 @@ impl Resolver {
                     limit: 0,
                     payload: None,
                     replay: false,
+                    include_older: false,
                 };
                 self.request(DeadCommand::Redrive(Box::new(redrive)).into())
             }

@@ -213,7 +213,8 @@ fn check_suspensions(facts: &Facts, findings: &mut Findings) {
                 }
                 Effect::Accepted(job) => {
                     tenant_of.insert(job.job, &job.tenant);
-                    if matches!(job.origin, Origin::Callback | Origin::Cancel | Origin::Alert) {
+                    let is_follow_up = job.origin == Origin::Parent && job.extras.parent_step.is_none();
+                    if is_follow_up || matches!(job.origin, Origin::Callback | Origin::Cancel | Origin::Alert) {
                         continue;
                     }
                     (job.job, "accepted")

@@ -1,13 +1,12 @@
 //! I31: an accepted job never exceeds its tenant's quota of jobs, bytes or enqueue rate. Checked against a recount at
-//! every acceptance in the log. A job's first child since one of its waits completed is exempt, and so is its first
-//! attached child. The recount of bytes includes only the steps that completed in the job itself. Follow-up jobs
-//! are exempt. So are the jobs of events, because the history does not record whether an event was awaited.
+//! every acceptance in the log. The recount of bytes includes only the steps that completed in the job itself. Child
+//! jobs are exempt. So are the jobs of events, because the history does not record whether an event was awaited.
 
 use std::collections::{HashMap, HashSet};
 
 use crate::check::Findings;
 use crate::facts::{Facts, Fast};
-use crate::history::{AcceptedJob, Effect, Id, JobState, Name, OnConflict, Origin, Quota, RateLimit, StepType};
+use crate::history::{AcceptedJob, Effect, Id, JobState, Name, OnConflict, Origin, Quota, RateLimit};
 
 /// A tenant's quota and its current usage.
 #[derive(Default)]
@@ -50,7 +49,7 @@ impl Window {
 }
 
 fn is_derived(job: &AcceptedJob) -> bool {
-    matches!(job.origin, Origin::Parent | Origin::Event) && job.redrives.is_none() && job.extras.parent_step.is_none()
+    matches!(job.origin, Origin::Parent | Origin::Event) && job.redrives.is_none()
 }
 
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
@@ -59,8 +58,6 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     // The unique keys of live replays, and the live or dead jobs with a strict ordering key.
     let mut replay_keys: HashMap<Id, (&Name, &Name, &Name), Fast> = HashMap::default();
     let mut strict: HashSet<Id, Fast> = HashSet::default();
-    // The jobs that have started children since one of their waits completed, and whether all of those are detached.
-    let mut parents: HashMap<Id, bool, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         // The workflow retries that replace a job with a strict ordering key.
         let unblocking_retries: HashSet<u64, Fast> = (entry.effects.iter())
@@ -91,13 +88,6 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     let displaces_replay = key.is_some_and(|key| replay_keys.values().any(|own| *own == key));
                     replay_keys.extend(key.filter(|_| job.extras.is_replay).map(|key| (job.job, key)));
                     strict.extend(job.claims.strict.then_some(job.job));
-                    if let Some(parent) = &job.extras.parent_step {
-                        let only_detached = parents.get(&parent.job).copied();
-                        parents.insert(parent.job, parent.detached && only_detached != Some(false));
-                        if only_detached.is_none_or(|only_detached| only_detached && !parent.detached) {
-                            continue;
-                        }
-                    }
                     // The jobs behind a dead job may have filled the quota.
                     if job.redrives.is_some_and(|dead| strict.remove(&dead))
                         || (job.member.is_some() && unblocking_retries.contains(&job.extras.retry))
@@ -147,9 +137,6 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     }
                 }
                 Effect::StepChanged { job, step } if !step.is_pending() => {
-                    if step.source != StepType::Function {
-                        parents.remove(job);
-                    }
                     if let Some((tenant, bytes)) = jobs.get_mut(job)
                         && let Some(tenant) = tenants.get_mut(tenant)
                     {
@@ -162,7 +149,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 }
                 Effect::Ended { job, state, .. } => {
                     replay_keys.remove(job);
-                    parents.remove(job);
+
                     if *state != JobState::Dead {
                         strict.remove(job);
                     }
@@ -249,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn only_one_child_at_a_time_may_exceed_quota() {
+    fn children_may_exceed_the_quota_but_count_towards_it() {
         let child = |job, detached| {
             accepted_as(id(job), |job| {
                 job.extras.parent_step = Some(ParentStep {
@@ -267,8 +254,8 @@ mod tests {
         assert_detects(
             check,
             &[
-                &|history| run_handler(history, vec![quota(1, 0, 0), child(10, false), child(11, false)]),
-                &|history| run_handler(history, vec![quota(1, 0, 0), child(10, true), child(11, true)]),
+                &|history| run_handler(history, vec![quota(2, 0, 0), child(10, false), accepted(id(11), 0)]),
+                &|history| run_handler(history, vec![quota(2, 0, 0), child(10, true), accepted(id(11), 0)]),
                 &|history| run_handler(history, vec![bytes_max(), changed(large.clone()), accepted(id(10), 0)]),
             ],
         );

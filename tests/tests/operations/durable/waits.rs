@@ -65,7 +65,7 @@ async fn event_that_arrives_before_the_suspension_is_not_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_child_starts_once_and_may_exceed_the_quota() {
+async fn child_starts_once_and_may_exceed_the_quota() {
     let (_server, node) = start().await;
     let environment = [("MUSTER_ADDRESS", node.0.as_str())];
     muster_tests::muster(&["tenant", "set", "default", "--jobs-max", "1"], &environment)
@@ -73,8 +73,6 @@ async fn only_child_starts_once_and_may_exceed_the_quota() {
         .assert_success();
     let parent = Run::begin(&node, "order").await;
     let opened = parent.open(&[child("pack")]).await;
-    let second = parent.fenced(json!({ "steps": [child("bill")] }));
-    assert_eq!(reason(&node, "WorkerService/OpenSteps", second).await, "QUOTA_EXCEEDED");
     assert_eq!(parent.wait_for(&[child("pack")]).await, opened);
 
     let pack = Run::next(&node, "pack").await;

@@ -112,9 +112,19 @@ fn nesting_is_limited() {
 }
 
 #[test]
-fn only_one_child_at_a_time_may_exceed_the_quota() {
+fn children_of_a_race_start_together_on_a_full_quota() {
+    let mut bed = running(job(1));
+    bed.jobs_max(1);
+    for (name, id) in [("approval", 2), ("automatic", 3)] {
+        assert!(matches!(bed.start(1, name, job(id), false), Reply::Steps(_)));
+    }
+    assert!(error_of(bed.one(Command::Enqueue(job(4).into()))).contains("jobs_max"));
+}
+
+#[test]
+fn only_one_child_at_a_time_may_exceed_the_quota_in_release_0_4() {
     for detached in [false, true] {
-        let mut bed = running(job(1));
+        let mut bed = running_at(FOURTH_RELEASE, job(1));
         bed.jobs_max(1);
         assert!(matches!(bed.start(1, "a", job(2), detached), Reply::Steps(_)));
         bed.keep(1, "function", "done");
@@ -126,7 +136,7 @@ fn only_one_child_at_a_time_may_exceed_the_quota() {
 
 #[test]
 fn abandoned_and_detached_children_do_not_block_their_parent_on_a_full_quota() {
-    let mut bed = running(job(1));
+    let mut bed = running_at(FOURTH_RELEASE, job(1));
     bed.jobs_max(1);
     bed.start(1, "detached", job(2), true);
     assert!(matches!(bed.start(1, "loser", job(3), false), Reply::Steps(_)));
@@ -139,7 +149,7 @@ fn abandoned_and_detached_children_do_not_block_their_parent_on_a_full_quota() {
 
 #[test]
 fn event_that_is_passed_on_permits_the_next_child_on_a_full_quota() {
-    let mut bed = running(job(1));
+    let mut bed = running_at(FOURTH_RELEASE, job(1));
     bed.jobs_max(1);
     bed.wait(1, "loser", event(0));
     bed.publish_paid(8, "unread", 0);
@@ -150,7 +160,7 @@ fn event_that_is_passed_on_permits_the_next_child_on_a_full_quota() {
 
 #[test]
 fn chain_of_detached_children_exceeds_the_quota_only_to_the_maximum_depth() {
-    let mut bed = running(job(1));
+    let mut bed = running_at(FOURTH_RELEASE, job(1));
     bed.jobs_max(1);
     let deepest = CHILD_DEPTH_MAX as u128 + 1;
     for parent in 1..deepest {

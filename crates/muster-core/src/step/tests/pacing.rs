@@ -71,14 +71,44 @@ fn jobs_that_have_started_get_the_rest_of_the_backlog() {
     });
     bed.backlog_limit = 100_000;
     bed.keep(1, "a", &"x".repeat(210_000));
-    bed.sleep(1, "nap", 20);
     bed.tick();
     assert_eq!(shortage_of(&bed, 2), Some(Shortage::Backlog));
-    bed.tick();
     assert_eq!(bed.keep(1, "b", &"x".repeat(10_000)), Reply::Done);
     assert_eq!(bed.keep(1, "c", &"x".repeat(200_000)), Reply::Done);
     bed.end(1, succeeded());
     assert_eq!(bed.row(2).state, JobState::Running);
+}
+
+#[test]
+fn scheduled_job_does_not_stop_its_kind_in_a_full_backlog() {
+    let mut bed = running(job(1));
+    for (id, delay) in [(2, 10), (3, 1_000_000)] {
+        bed.enqueue(JobSpec {
+            start: Start::After(delay),
+            ..job(id)
+        });
+    }
+    bed.backlog_limit = 100_000;
+    bed.keep(1, "a", &"x".repeat(210_000));
+    bed.sleep(1, "nap", 1_000_000);
+    bed.tick();
+    assert_eq!(bed.row(2).state, JobState::Running);
+}
+
+#[test]
+fn parent_does_not_expire_while_its_follow_ups_lack_room() {
+    let mut parent = job(1);
+    parent.options.expires_in = 10;
+    let mut bed = running(parent);
+    (bed.now, bed.memory_limit) = (bed.now + 20, 100);
+    let reply = bed.end(
+        1,
+        with_children(vec![unique(2, "key", Until::For(1_000), OnConflict::Reject)]),
+    );
+    assert_eq!(reply, ReportReply::Accepted(JobState::Scheduled));
+    bed.memory_limit = 0;
+    bed.tick();
+    assert_eq!(bed.state(1), Some(JobState::Running));
 }
 
 #[test]

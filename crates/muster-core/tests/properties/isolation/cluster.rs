@@ -160,6 +160,7 @@ impl Cluster {
     /// Lets each running job take its next action.
     fn work(&mut self) {
         let (mut commands, mut waits, mut steps) = (Vec::new(), Vec::new(), Vec::new());
+        let mut parents = Vec::new();
         for run in self.running.clone().into_values() {
             let action = match self.broken.clone().filter(|_| &*run.spec.tenant == NOISY) {
                 Some(outcome) => Action::End(outcome),
@@ -174,10 +175,22 @@ impl Cluster {
                     waits.push((commands.len(), run));
                     commands.push(command);
                 }
-                Action::End(outcome) => commands.push(self.report(&run, outcome)),
+                Action::End(outcome) => {
+                    parents.extend(matches!(outcome, AttemptOutcome::SucceededWith { .. }).then_some(commands.len()));
+                    commands.push(self.report(&run, outcome));
+                }
             }
         }
         let replies = self.apply(commands);
+        for reply in parents.into_iter().map(|at| &replies[at]) {
+            let Reply::Reported(replies) = reply else {
+                panic!("{reply:?}")
+            };
+            assert!(
+                !matches!(replies[0], ReportReply::Accepted(state) if state != JobState::Succeeded),
+                "a success became {reply:?}"
+            );
+        }
         self.steps += steps.iter().filter(|at| replies[**at] == Reply::Done).count() as u64;
         waits.retain(|(at, _)| is_refused(&replies[*at]));
         if !waits.is_empty() {

@@ -54,9 +54,13 @@ pub(super) fn next_action(run: &Assignment, steps: &[Step], id: JobId) -> Action
     });
     let (wait, children) = match &*run.spec.kind {
         "follow" => {
+            let mut second = child(id.redriven(), "plain");
+            if id.0.is_multiple_of(16) {
+                second.payload.data = vec![0; 17_000].into();
+            }
             return Action::End(AttemptOutcome::SucceededWith {
                 result: Bytes::new(),
-                children: vec![child(id, "plain"), child(id.redriven(), "plain")],
+                children: vec![child(id, "plain"), second],
             });
         }
         "recursive" if run.spec.parent().is_none() && steps.len() == 5 => {
