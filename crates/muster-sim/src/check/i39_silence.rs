@@ -51,6 +51,9 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     };
                     leases.insert(*job, lease);
                 }
+                Effect::LeaseMoved { job, session, .. } => {
+                    leases.entry(*job).and_modify(|lease| lease.session = Some(*session));
+                }
                 Effect::Detached { session, lease_for } => {
                     for lease in leases.values_mut().filter(|lease| lease.session == Some(*session)) {
                         (lease.session, lease.last_heartbeat) = (None, entry.now);

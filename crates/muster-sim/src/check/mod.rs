@@ -64,6 +64,7 @@ mod i54_suspension;
 mod i55_waits;
 mod i56_step_children;
 mod i57_signals;
+mod i58_resumption;
 mod lifecycle;
 mod order;
 mod recount;
@@ -158,6 +159,7 @@ pub const ALL: &[Checker] = &[
     checker("I55", "waits end in time, not before", i55_waits::check),
     checker("I56", "a step owns exactly one child", i56_step_children::check),
     checker("I57", "signals are stored once and in order", i57_signals::check),
+    checker("I58", "a worker resumes exactly its own leases", i58_resumption::check),
 ];
 
 /// Runs all invariant checkers on the records of a test run, and returns the result of each.

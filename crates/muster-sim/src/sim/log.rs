@@ -435,7 +435,14 @@ impl World<'_> {
                 }
             }
             Origin::Open { worker, session } => {
-                let open = reply == Reply::Done;
+                let open = !matches!(reply, Reply::Refused(_));
+                if let Reply::Resumed(missed) = &reply {
+                    for (leases, cancel) in [(&missed.lost, false), (&missed.cancelled, true)] {
+                        for lease in leases {
+                            self.send_worker(worker, WorkerEvent::Stop(lease.fence(), cancel));
+                        }
+                    }
+                }
                 self.send_worker(worker, WorkerEvent::Opened(session, open));
             }
             Origin::Confirm { worker, fence } => {

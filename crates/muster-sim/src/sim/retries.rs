@@ -125,6 +125,7 @@ impl World<'_> {
             limit,
             payload: None,
             replay,
+            include_older: false,
         }))
         .into()
     }

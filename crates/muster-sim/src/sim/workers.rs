@@ -51,6 +51,8 @@ pub(crate) struct Worker {
     incarnation: u64,
     /// The number of sessions that the worker has tried to open.
     connections: u64,
+    /// The connection from which the worker has its resume token, or 0 if it has none.
+    first_connection: u64,
     gateway: usize,
     session: Option<SessionId>,
     opened: bool,
@@ -119,6 +121,7 @@ impl World<'_> {
                 frozen_until: 0,
                 incarnation: 0,
                 connections: 0,
+                first_connection: 0,
                 gateway: 0,
                 session: None,
                 opened: false,
@@ -189,7 +192,10 @@ impl World<'_> {
         let worker = &mut self.workers[number];
         if worker.session.is_none() {
             worker.connections += 1;
-            let id = mix(seed ^ mix(worker.connections << 8 | number as u64));
+            if !resumes(number) || worker.first_connection == 0 {
+                worker.first_connection = worker.connections;
+            }
+            let id = mix(seed ^ mix(worker.first_connection << 8 | number as u64));
             worker.session = Some(SessionId(u128::from(id) << 32 | u128::from(worker.connections)));
             worker.opened = false;
             worker.credit_total = 0;
@@ -207,12 +213,22 @@ impl World<'_> {
             proposed_after: self.nodes[gateway].applied(),
             confirms_starts: confirms_starts(number),
         };
+        let command = if resumes(number) {
+            // The worker also lists a neighbour's leases, which the cluster must not move.
+            let fences = self.workers[number - 1..=number]
+                .iter()
+                .flat_map(|worker| worker.runs.keys());
+            let leases = fences.copied().map(LeaseId::from_fence).collect();
+            LeaseCommand::Resume { session: spec, leases }.into()
+        } else {
+            Command::OpenSession(Box::new(spec))
+        };
         self.worker_of.insert(session, number);
         let origin = Origin::Open {
             worker: number,
             session,
         };
-        self.propose(gateway, Command::OpenSession(Box::new(spec)), origin);
+        self.propose(gateway, command, origin);
         self.after(300_000, SimEvent::Work(number, WorkerEvent::Opened(session, false)));
     }
 
@@ -571,6 +587,7 @@ impl World<'_> {
         }
         // A supervisor restarts a drained worker.
         for worker in drained {
+            self.workers[worker].first_connection = 0;
             self.lose_stream(worker, 0);
         }
         for worker in short {
@@ -626,6 +643,7 @@ impl World<'_> {
         worker.runs.clear();
         worker.suspects.clear();
         worker.incarnation += 1;
+        worker.first_connection = 0;
         std::mem::replace(&mut worker.up, false)
     }
 
@@ -680,6 +698,11 @@ impl World<'_> {
 /// of crashing workers. The other workers model clients of release 0.3.
 fn confirms_starts(number: usize) -> bool {
     number % 3 != 2
+}
+
+/// Returns whether the simulated worker with this index keeps its leases when it reconnects.
+fn resumes(number: usize) -> bool {
+    matches!(number, 1 | 3 | 4)
 }
 
 /// Returns the tenants, queues, kinds and labels of the simulated worker with this index. Most workers accept all jobs,

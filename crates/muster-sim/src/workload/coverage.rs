@@ -80,6 +80,7 @@ const EFFECTS: &[(&str, Caused)] = &[
     ("rollout wait", |it| {
         matches!(it, Effect::Unserved { canary_only: None, .. })
     }),
+    ("resumed lease", |it| matches!(it, Effect::LeaseMoved { .. })),
     ("run-now", |it| matches!(it, Effect::RanNow { .. })),
     ("step", |it| matches!(it, Effect::StepKept { .. })),
     ("isolated suspect", |it| matches!(it, Effect::Isolated { .. })),

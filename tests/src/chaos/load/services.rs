@@ -59,6 +59,7 @@ pub(super) async fn call(world: &World, action: &Action) -> Result<(), Status> {
                 jobs: Some(jobs),
                 rate: None,
                 limit: *limit,
+                include_older: false,
             };
             let mut service = ReplayServiceClient::new(node);
             service.start_replay(request(tenant, start)).await.map(drop)

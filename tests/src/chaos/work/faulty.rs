@@ -80,6 +80,7 @@ struct PendingReport {
 
 /// A running attempt.
 struct Running {
+    job: Id,
     task: JoinHandle<()>,
     slots: u32,
 }
@@ -99,6 +100,8 @@ struct WorkerTask {
     late: Vec<(Instant, Attempt, How)>,
     leases_lost: u64,
     credits: u32,
+    /// Set if the worker regularly drops its connection and resumes its leases.
+    resume: Option<v1::WorkerResume>,
 }
 
 /// The reason why a session ended.
@@ -125,6 +128,7 @@ impl WorkerTask {
             late: Vec::new(),
             leases_lost: 0,
             credits: 0,
+            resume: (number % 2 == 1).then(v1::WorkerResume::default),
         }
     }
 
@@ -133,7 +137,8 @@ impl WorkerTask {
             let addresses = self.world.addresses.all();
             let at = self.rng.random_range(0..addresses.len());
             let address = addresses[at].clone();
-            if let Ok(session) = Session::open(&address, &self.name).await
+            self.list_leases();
+            if let Ok(session) = Session::open(&address, &self.name, self.resume.as_mut()).await
                 && matches!(self.serve(session).await, SessionEnd::Stopped)
             {
                 break;
@@ -143,6 +148,22 @@ impl WorkerTask {
         for running in self.running.into_values() {
             running.task.abort();
         }
+    }
+
+    /// Prepares the next request to resume.
+    fn list_leases(&mut self) {
+        let Some(resume) = &mut self.resume else { return };
+        let running = self.running.iter().map(|(fence, running)| (running.job, *fence));
+        let reported = self.pending_reports.iter().map(|(fence, report)| (report.job, *fence));
+        let late = self.late.iter().map(|(_, attempt, _)| (attempt.job, attempt.fence));
+        let leases = running.chain(reported).chain(late);
+        resume.leases = leases
+            .map(|(job, fence)| v1::HeldLease {
+                job_id: job.to_string(),
+                fence,
+            })
+            .collect();
+        resume.sequence += 1;
     }
 
     /// Serves a session until its stream breaks or the worker is stopped. First resends the reports that were not
@@ -186,6 +207,9 @@ impl WorkerTask {
                         return SessionEnd::Broken;
                     }
                     self.expire();
+                    if self.resume.is_some() && self.active.is_none() && self.rng.random_ratio(1, 6) {
+                        return SessionEnd::Broken;
+                    }
                 }
                 order = self.instructions.recv() => match order {
                     None => return SessionEnd::Stopped,
@@ -246,6 +270,9 @@ impl WorkerTask {
         while self.ended.try_recv().is_ok() {}
         self.pending_reports.clear();
         self.late.clear();
+        if let Some(resume) = &mut self.resume {
+            resume.token.clear();
+        }
     }
 
     fn send(&mut self, session: &Session, reports: Vec<v1::AttemptReport>) -> bool {
@@ -292,13 +319,13 @@ impl WorkerTask {
         for leased in frame.jobs {
             let Some(attempt) = attempt(&leased) else { continue };
             let (world, log, ends) = (Arc::clone(&self.world), self.log.clone(), self.ends.clone());
-            let fence = attempt.fence;
+            let Attempt { job, fence, .. } = attempt;
             let task = tokio::spawn(async move {
                 let how = attempt.run(&world, &log, std::future::pending()).await;
                 let _ = ends.send((attempt, how));
             });
             let slots = leased.slots;
-            self.running.insert(fence, Running { task, slots });
+            self.running.insert(fence, Running { job, task, slots });
         }
     }
 

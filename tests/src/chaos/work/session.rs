@@ -28,8 +28,9 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Opens a session for all tenants and kinds on the node at `address`.
-    pub(super) async fn open(address: &str, name: &str) -> Result<Self, Status> {
+    /// Opens a session for all tenants and kinds on the node at `address`. With `resume`, the worker keeps its
+    /// leases when it reconnects, and the token of the welcome is stored there.
+    pub(super) async fn open(address: &str, name: &str, resume: Option<&mut v1::WorkerResume>) -> Result<Self, Status> {
         let opening = async {
             let service = WorkerServiceClient::connect(address.to_owned()).await;
             let service = service.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -40,6 +41,8 @@ impl Session {
                 tenants: vec!["*".into()],
                 kinds: KINDS.map(kind).to_vec(),
                 session_ttl: TTL.try_into().ok(),
+                reconnect_grace: resume.as_ref().and(TTL.try_into().ok()),
+                resume: resume.as_deref().filter(|resume| !resume.token.is_empty()).cloned(),
                 ..v1::WorkerHello::default()
             };
             let hello = v1::WorkRequest {
@@ -50,7 +53,11 @@ impl Session {
             request
                 .metadata_mut()
                 .insert("muster-tenant", MetadataValue::from_static("heavy"));
-            let incoming = service.work(request).await?.into_inner();
+            let mut incoming = service.work(request).await?.into_inner();
+            let first = incoming.message().await?.and_then(|response| response.frame);
+            if let (Some(resume), Some(Response::Welcome(welcome))) = (resume, first) {
+                resume.token = welcome.resume_token;
+            }
             Ok(Self { outgoing, incoming })
         };
         let opened = tokio::time::timeout(OPEN_TIMEOUT, opening).await;

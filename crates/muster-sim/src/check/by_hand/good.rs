@@ -138,6 +138,10 @@ pub fn good() -> Vec<Record> {
                 })),
                 notified("latency", true),
                 opened(),
+                Effect::Resumed {
+                    session: SESSION,
+                    fences: vec![1],
+                },
                 batch(id(71), None, &[]),
                 published("first", &[]),
                 Effect::Credits {
