@@ -26,7 +26,7 @@ class Muster(System):
             self.add_server(Process(cluster.command(node), cluster.log_file(node)))
         health = [free_port() for _ in range(WORKERS)]
         concurrency = math.ceil(self.settings.callers / WORKERS)
-        options = ["-m", "muster", "work", "muster_app:app", f"--concurrency={concurrency}"]
+        options = ["-m", "muster", "work", "muster_app:app", f"--concurrency={concurrency}", "--reconnect-grace=0s"]
         for port in health:
             self.add_worker([*options, f"--health-address={HOST}:{port}"], {"MUSTER_ADDRESS": cluster.address})
         ready = [f"http://{HOST}:{port}/ready" for port in self.metrics_ports + health]
