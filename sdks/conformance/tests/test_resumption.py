@@ -190,6 +190,17 @@ def test_rule_34_leases_move_from_a_silent_node(node, peer, connect):
     assert worker.event("ended", running)["stop"] == "cancel"
 
 
+def test_rule_34_unanswered_hello_does_not_use_up_the_lease(node, connect):
+    # The worker has half of the TTL to move, and a load balancer routes its first hello to the dead host again.
+    node.session_ttl = 6
+    worker, old = connect()
+    running = worker.start(old, do("wait"))
+    node.session_ttl = 600
+    node.get_status.faults, node.hello.faults = [Loss.SILENCE], [Loss.SILENCE]
+    node.next_session().stop(running, "CANCEL")
+    assert worker.event("ended", running)["stop"] == "cancel"
+
+
 def test_rule_34_jobs_start_once_while_real_nodes_are_drained_and_killed(cluster, launch, gate):
     def sessions():
         return cluster.call("WorkerService/ListWorkers", min(cluster.nodes)).get("workers", [])

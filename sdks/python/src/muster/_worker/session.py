@@ -43,10 +43,11 @@ class Session:
     node: Node
     _channel: Channel
 
-    def __init__(self, connection: Connection, post: Post, owner: Owner) -> None:
+    def __init__(self, connection: Connection, post: Post, owner: Owner, open_timeout: float) -> None:
         self._connection = connection
         self._owner = owner
         self._post = post
+        self._open_timeout = open_timeout
         self._requests: queue.SimpleQueue[pb.WorkRequest | None] = queue.SimpleQueue()
         self._closed = threading.Event()
         self._stream: Any = None
@@ -96,7 +97,8 @@ class Session:
 
     def _connect(self, hello: pb.WorkerHello) -> Failure | None:
         nodes, resumes = self._connection.nodes, hello.HasField("resume")
-        connected = run(nodes.connect(time.monotonic() + self._connection.config.timeout, backs_off=not resumes))
+        timeout = min(self._connection.config.timeout, self._open_timeout)
+        connected = run(nodes.connect(time.monotonic() + timeout, backs_off=not resumes))
         if isinstance(connected, Failure):
             return connected
         self.node, self._channel = connected
@@ -116,7 +118,7 @@ class Session:
         self._stream = method(self._outgoing(hello), metadata=config.metadata())
         if self._closed.is_set():
             self._stream.cancel()
-        timer = threading.Timer(config.attempt_timeout, self._stream.cancel)
+        timer = threading.Timer(min(config.attempt_timeout, self._open_timeout), self._stream.cancel)
         timer.daemon = True
         timer.start()
         try:

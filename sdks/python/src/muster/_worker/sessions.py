@@ -87,9 +87,10 @@ class Sessions:
         if self._resumption.token:
             self._open_at = now + random.uniform(*_RESUME_SECONDS)
         self._warn_at = self._warn_at or now + _OUTAGE_SECONDS
-        session = Session(self._connection, self._post, self)
+        hello = self._resumption.next_hello(self._pool.attempts(*LEASED))
+        session = Session(self._connection, self._post, self, self._resumption.timeout)
         self._all += (session,)
-        session.open(self._resumption.next_hello(self._pool.attempts(*LEASED)))
+        session.open(hello)
 
     def send(self, now: float, leaving: bool) -> None:
         """Sends the frames that are due. With `leaving`, the active session closes once it is no longer needed."""
@@ -113,6 +114,7 @@ class Sessions:
 
     def on_open_failed(self, session: Session, failure: Failure) -> None:
         self._handle(session, "disconnect")
+        self._resumption.on_failure(time.monotonic() - session.sent_at)
         # A session that took long to open can expire first. That is not a rejection of the worker.
         if failure.verdict is Verdict.REJECTED and failure.reason != "SESSION_CLOSED":
             self.on_rejected(failure.error(False))

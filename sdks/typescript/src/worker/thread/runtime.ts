@@ -151,6 +151,7 @@ export class Runtime implements SessionOwner {
     this.handle(session, event);
     if (state === "opening" || state === "active") {
       if (state === "opening" && failure.verdict === "rejected") return this.#finish(failure.details);
+      if (state === "opening" && failure.details.reason === "NO_ANSWER") this.#resumption.timedOut();
       this.#nodes.avoid(session.address, failure);
       this.#scheduleHello(session);
       if (now() - this.#warnedAt >= WARNING_INTERVAL) {
@@ -323,10 +324,10 @@ export class Runtime implements SessionOwner {
       else this.#enter("leaving", BYE_TIME);
     }
     const needsSession = this.#phase === "working" || !this.pool.isEmpty;
-    if (needsSession && !this.#find("active") && !this.#find("opening") && now() >= this.#connectAt)
-      this.#sessions.add(
-        new Session(this.#nodes.pick(), this.config, this, this.#resumption.request(this.pool.held())),
-      );
+    if (needsSession && !this.#find("active") && !this.#find("opening") && now() >= this.#connectAt) {
+      const resume = this.#resumption.request(this.pool.held());
+      this.#sessions.add(new Session(this.#nodes.pick(), this.config, this, resume, this.#resumption.timeout));
+    }
     for (const session of this.#sessions) session.wake();
   }
 

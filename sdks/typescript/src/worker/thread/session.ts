@@ -67,6 +67,7 @@ export class Session {
     private readonly config: ThreadConfig,
     private readonly owner: SessionOwner,
     resume: Resume | undefined,
+    private readonly openTimeout: number,
   ) {
     this.#ttl = config.sessionTtl;
     this.#connection = new Connection(address, config.settings);
@@ -91,8 +92,8 @@ export class Session {
   /** Enforces the session's timeouts. `time` may be slightly in the future, so that no deadline is missed between ticks. */
   tick(time: number): void {
     if (this.state === "opening") {
-      if (time - this.#aliveAt > RESPONSE_TIME)
-        this.owner.failed(this, "expire", Failure.noAnswer(this.address, RESPONSE_TIME));
+      if (time - this.#aliveAt > this.openTimeout)
+        this.owner.failed(this, "expire", Failure.noAnswer(this.address, this.openTimeout));
     } else if (!isConnected(this.state)) {
       if (this.leases === 0 || time >= this.leasesUntil) this.owner.handle(this, "expire");
     } else if (this.leases > 0) {
