@@ -4,18 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, TryFutureExt};
 use muster_proto::v1;
 use muster_proto::v1::job_service_client::JobServiceClient;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::{Response, Status};
 
 use super::ticket::Ticket;
 use super::{FRAME_BYTES_MAX, FRAME_JOBS_MAX};
 use crate::connection::members::{Members, Timing};
 use crate::connection::metadata::Caller;
-use crate::error::{Attempt, local, no_response};
+use crate::error::{Attempt, local};
 
 /// Maximum number of frames (batches of jobs) that may await a response on one enqueue stream. This is the server's
 /// limit.
@@ -40,6 +42,10 @@ const SMALL_BYTES_MAX: usize = 64 << 10;
 /// all the others time out.
 const TIMEOUT_MIN: Duration = Duration::from_millis(250);
 
+/// How long a new stream waits for a rejection before it sends jobs. It cannot wait for the response headers, because
+/// nginx withholds them until a message follows.
+const HEADERS_WAIT: Duration = Duration::from_millis(250);
+
 /// A batch of jobs that has been sent as one message on the enqueue stream and is awaiting its response.
 struct Frame {
     sent_at: Instant,
@@ -53,7 +59,7 @@ struct Frame {
 pub(super) struct Connection {
     pub(super) address: String,
     frames: mpsc::Sender<v1::EnqueueStreamRequest>,
-    responses: Streaming<v1::EnqueueStreamResponse>,
+    responses: BoxStream<'static, Result<v1::EnqueueStreamResponse, Status>>,
     in_flight: BTreeMap<u64, Frame>,
     /// When the last response arrived on the stream. Batches of jobs are transmitted in order, so the wait for the next
     /// response is measured from this time.
@@ -99,11 +105,11 @@ pub(super) async fn open(
     let (frames, outgoing) = mpsc::channel(IN_FLIGHT_MAX);
     let request = caller.request(ReceiverStream::new(outgoing));
     let mut client = JobServiceClient::new(channel).max_decoding_message_size(64 << 20);
-    let limit = members.timing().attempt;
-    let responses = match tokio::time::timeout(limit, client.enqueue_stream(request)).await {
-        Ok(Ok(response)) => response.into_inner(),
+    let mut call = Box::pin(async move { client.enqueue_stream(request).await.map(Response::into_inner) });
+    let responses = match tokio::time::timeout(HEADERS_WAIT, &mut call).await {
+        Ok(Ok(responses)) => responses.boxed(),
         Ok(Err(status)) => return Err(failure(Attempt::from_status(&status))),
-        Err(_) => return Err(failure(Attempt::Unanswered(no_response(limit, &address)))),
+        Err(_) => call.try_flatten_stream().boxed(),
     };
     Ok(Box::new(Connection {
         address,
@@ -173,7 +179,7 @@ impl Connection {
 
     /// Receives the next response on the enqueue stream. Cancel-safe.
     pub(super) async fn next(&mut self) -> Result<Option<v1::EnqueueStreamResponse>, Status> {
-        self.responses.message().await
+        self.responses.next().await.transpose()
     }
 
     /// Removes the in-flight batch with this sequence number after its response has arrived, and returns its enqueue
