@@ -54,10 +54,9 @@ impl Pulse {
         }
     }
 
-    /// Records that a message has arrived from the session's node, which extends the time for which the worker
-    /// considers its leases valid.
-    pub(super) fn record_message(&mut self) {
-        self.alive_at = Instant::now();
+    /// Records a time at which the leases were known to be valid, such as the arrival of a message.
+    pub(super) fn record_alive(&mut self, at: Instant) {
+        self.alive_at = self.alive_at.max(at);
     }
 
     /// Returns the time at which the worker must assume that the session's leases have expired, unless the node sends
@@ -80,7 +79,7 @@ impl Pulse {
                 alive = probe_result(&mut self.probe) => {
                     self.probe = None;
                     if alive {
-                        self.alive_at = self.alive_at.max(self.probed_at);
+                        self.record_alive(self.probed_at);
                     }
                 }
                 () = tokio::time::sleep_until(until) => return Silence::WholeTtl,

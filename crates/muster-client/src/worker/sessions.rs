@@ -28,6 +28,10 @@ const RETRY_DELAY_MAX: Duration = Duration::from_millis(250);
 /// A session that ends sooner than this does not reset the retry delay.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
 
+/// The first timeout of a hello that lists leases, so that a dead host does not use up their remaining time. It doubles
+/// whenever it expires, up to the client's attempt timeout.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(1);
+
 struct Session {
     state: State,
     handshake: Option<BoxFuture<'static, std::result::Result<Stream, OpenFailure>>>,
@@ -56,6 +60,11 @@ pub(super) struct Sessions {
     hello: v1::WorkerHello,
     reconnect_grace: Duration,
     retry_delay: Duration,
+    resume_timeout: Duration,
+    /// When the newest session began to open.
+    opened_at: Instant,
+    /// The TTL of the latest welcome.
+    ttl: Duration,
     /// When the newest session was welcomed, if it was.
     welcomed_at: Option<Instant>,
     counters: Arc<Counters>,
@@ -73,6 +82,9 @@ impl Sessions {
             hello: worker.hello.clone(),
             reconnect_grace: worker.reconnect_grace,
             retry_delay: Duration::ZERO,
+            resume_timeout: RESUME_TIMEOUT,
+            opened_at: Instant::now(),
+            ttl: Duration::ZERO,
             welcomed_at: None,
             counters: Arc::clone(&worker.counters),
             by_number: BTreeMap::new(),
@@ -157,7 +169,9 @@ impl Sessions {
             delay = (pool.has_leases() || self.retry_delay.is_zero()).then(|| jittered(self.retry_delay));
             self.retry_delay = (self.retry_delay + RETRY_STEP).min(RETRY_DELAY_MAX);
         }
-        let handshake = stream::open(self.client.clone(), self.hello.clone(), delay);
+        let limit = (self.hello.resume.is_some() && pool.has_leases()).then_some(self.resume_timeout);
+        self.opened_at = Instant::now();
+        let handshake = stream::open(self.client.clone(), self.hello.clone(), delay, limit);
         let session = Session {
             state: State::Opening,
             handshake: Some(Box::pin(handshake)),
@@ -191,6 +205,7 @@ impl Sessions {
                 .clone_from(&stream.welcome.resume_token);
         }
         self.welcomed_at = Some(Instant::now());
+        (self.ttl, self.resume_timeout) = (stream.ttl, RESUME_TIMEOUT);
         self.discover_at = stream.heartbeat_at;
         if let Some(session) = self.by_number.get_mut(&number) {
             session.handshake = None;
@@ -215,6 +230,17 @@ impl Sessions {
     pub(super) fn on_not_opened(&mut self, number: u64, failure: OpenFailure, pool: &mut Pool) -> Result<()> {
         self.apply(number, Event::Disconnect, pool);
         let members = self.client.members();
+        if self.opened_at.elapsed() >= self.resume_timeout {
+            self.resume_timeout = (2 * self.resume_timeout).min(members.timing().attempt.max(RESUME_TIMEOUT));
+        }
+        if let Some(at) = failure.leaderless_at {
+            for session in self.by_number.values_mut() {
+                match &mut session.stream {
+                    Some(stream) => stream.pulse.record_alive(at),
+                    None => session.deadline = session.deadline.max(Some(at + self.ttl)),
+                }
+            }
+        }
         match failure.attempt {
             Attempt::Rejected(reason) => Err(final_error(reason, false)),
             Attempt::Retry(reason) | Attempt::Unanswered(reason) | Attempt::Foreign(reason) => {

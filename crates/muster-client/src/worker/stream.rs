@@ -15,7 +15,7 @@ use super::pulse::{Pulse, Silence};
 use super::transitions::session::Event;
 use crate::client::Client;
 use crate::connection::rpc::MESSAGE_MAX;
-use crate::error::{Attempt, is_from_cluster, local, no_response};
+use crate::error::{Attempt, Reason, is_from_cluster, local, no_response};
 
 /// The longest interval between two frames, which keeps proxies from closing a quiet stream.
 const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(15);
@@ -31,7 +31,7 @@ pub(super) struct Stream {
     pub(super) ttl: Duration,
     outgoing: mpsc::Sender<v1::WorkRequest>,
     incoming: Streaming<v1::WorkResponse>,
-    pulse: Pulse,
+    pub(super) pulse: Pulse,
 }
 
 /// An event on a worker's stream to its node.
@@ -50,34 +50,42 @@ pub(super) enum StreamEvent {
 pub(super) struct OpenFailure {
     pub(super) address: String,
     pub(super) attempt: Attempt,
+    /// Set if the cluster was found to have no leader at this time, so that it could not revoke any lease.
+    pub(super) leaderless_at: Option<Instant>,
 }
 
-/// Opens a worker session on the leader, or on another node if the leader is unknown or is being avoided. Every step
-/// has a timeout. `delay` replaces the client's backoff.
+/// Opens a worker session on the leader, or on another node if the leader is unknown or is being avoided. `delay`
+/// replaces the client's backoff, and `limit` is the timeout of each step.
 pub(super) async fn open(
     client: Client,
     hello: v1::WorkerHello,
     delay: Option<Duration>,
+    limit: Option<Duration>,
 ) -> Result<Stream, OpenFailure> {
     let members = client.members();
     let pick = members.pick();
     tokio::time::sleep(delay.unwrap_or(pick.wait)).await;
-    let first = pick.address;
-    if let Err(reason) = members.refresh(&first).await {
-        return Err(OpenFailure {
-            address: first,
-            attempt: Attempt::not_sent(reason),
-        });
+    let (first, asked_at) = (pick.address, Instant::now());
+    let status = connect_within(limit, &first, members.refresh(&first)).await;
+    let status = status.map_err(|attempt| OpenFailure {
+        address: first.clone(),
+        attempt,
+        leaderless_at: None,
+    })?;
+    let mut leaderless_at = None;
+    if let Some(limit) = limit.filter(|_| status.node_id != 0 && status.leader_id == 0) {
+        let elsewhere = tokio::time::timeout(limit, members.other_member_knows_leader(&first)).await;
+        leaderless_at = (elsewhere != Ok(true)).then_some(asked_at);
     }
     let address = members.pick().address;
     let failure = |attempt| OpenFailure {
         address: address.clone(),
         attempt,
+        leaderless_at,
     };
-    let channel = members
-        .channel(&address)
+    let channel = connect_within(limit, &address, members.channel(&address))
         .await
-        .map_err(|reason| failure(Attempt::not_sent(reason)))?;
+        .map_err(failure)?;
     // The channel holds one frame, so attempts that finish while it is queued are batched into the next frame.
     let (outgoing, frames) = mpsc::channel(1);
     let ttl = hello
@@ -87,7 +95,7 @@ pub(super) async fn open(
     let greeting = v1::WorkRequest {
         frame: Some(Request::Hello(hello)),
     };
-    let limit = members.timing().attempt;
+    let limit = limit.unwrap_or(members.timing().attempt);
     let started = Instant::now();
     let opening = async {
         if outgoing.send(greeting).await.is_err() {
@@ -123,6 +131,19 @@ pub(super) async fn open(
     })
 }
 
+/// Runs a step that connects to a node. The step has a timeout of its own, which `limit` shortens.
+async fn connect_within<T>(
+    limit: Option<Duration>,
+    address: &str,
+    step: impl Future<Output = Result<T, Reason>>,
+) -> Result<T, Attempt> {
+    let limit = limit.unwrap_or(Duration::MAX);
+    match tokio::time::timeout(limit, step).await {
+        Ok(result) => result.map_err(Attempt::not_sent),
+        Err(_) => Err(Attempt::Unanswered(no_response(limit, address))),
+    }
+}
+
 fn heartbeat_interval(ttl: Duration) -> Duration {
     (ttl / 3).min(HEARTBEAT_INTERVAL_MAX)
 }
@@ -146,7 +167,7 @@ impl Stream {
                 biased;
                 message = self.incoming.message() => match message {
                     Ok(Some(response)) => {
-                        self.pulse.record_message();
+                        self.pulse.record_alive(Instant::now());
                         if let Some(Response::Work(frame)) = response.frame {
                             return StreamEvent::Frame(frame);
                         }

@@ -34,6 +34,9 @@ const REPORTS_MAX: usize = 10_000;
 /// Maximum total size of the attempt outcomes that the worker reports in one message. A node accepts messages of up to
 /// 20 MiB. A larger message would close the session, and would be resent on the next one.
 const REPORT_BYTES_MAX: usize = 8 << 20;
+/// The size of the reports that a new stream resends before it awaits an acknowledgement. A proxy may end every stream
+/// after 1 MiB.
+const RESENT_BYTES_MAX: usize = 512 << 10;
 
 /// A leased job, from its arrival until its lease has ended and its handler has stopped.
 struct Attempt {
@@ -99,6 +102,8 @@ pub(super) struct Pool {
     /// The attempt outcomes and the number of freed slots (credits) that have not been sent to the node yet.
     reports: Vec<v1::AttemptReport>,
     credits: i64,
+    /// The size of the reports in the next frame, or 0 while resent reports await an acknowledgement.
+    report_allowance: usize,
     /// The serial number of the session that receives the credits.
     session: u64,
     /// Maximum number of slots that running and waiting jobs may hold: the concurrency plus the prefetch.
@@ -150,6 +155,7 @@ impl Pool {
             launcher: Launcher::new(runtime, Arc::clone(&worker.counters)),
             reports: Vec::new(),
             credits: 0,
+            report_allowance: REPORT_BYTES_MAX,
             session: 0,
             capacity: worker.concurrency + worker.prefetch,
             notes: Arc::default(),
@@ -173,7 +179,7 @@ impl Pool {
     }
 
     pub(super) fn has_data_to_send(&self) -> bool {
-        !self.reports.is_empty()
+        !self.reports.is_empty() && self.report_allowance > 0
             || self.abandoned_unsent
             || self.credits > 0 && !self.is_paused()
             || self.notes.due_at().is_some_and(|at| at <= Instant::now())
@@ -216,6 +222,11 @@ impl Pool {
         let held: u32 = holders.map(|attempt| attempt.slots).sum();
         self.credits = i64::from(self.capacity) - i64::from(held);
         self.reports = self.leases().filter_map(|attempt| attempt.report.clone()).collect();
+        self.report_allowance = if self.reports.is_empty() {
+            REPORT_BYTES_MAX
+        } else {
+            RESENT_BYTES_MAX
+        };
         for attempt in self.leases() {
             attempt.context.resend_notes();
         }
@@ -227,11 +238,14 @@ impl Pool {
         let mut bytes = 0;
         let fits = self.reports.iter().take(REPORTS_MAX).take_while(|report| {
             // Always include the first report, because a report with many children may exceed the limit by itself.
-            let is_first = bytes == 0;
+            let is_first = bytes == 0 && self.report_allowance > 0;
             bytes += report_bytes(report) + self.notes.bytes_of(report.fence);
-            is_first || bytes <= REPORT_BYTES_MAX
+            is_first || bytes <= self.report_allowance
         });
         let rest = self.reports.split_off(fits.count());
+        if self.report_allowance < REPORT_BYTES_MAX {
+            self.report_allowance = self.report_allowance.saturating_sub(bytes);
+        }
         let reports = std::mem::replace(&mut self.reports, rest);
         // The final notes of the reported attempts come first, followed by other notes.
         let lease = |fence: u64| {
@@ -262,6 +276,7 @@ impl Pool {
     /// Processes a frame from the node: its acknowledgements, stop requests and new jobs.
     pub(super) fn on_frame(&mut self, session: u64, frame: v1::NodeFrame) {
         for ack in frame.acks {
+            self.report_allowance = REPORT_BYTES_MAX;
             self.record_ack(&ack);
             self.acknowledge(ack.fence);
         }
