@@ -182,3 +182,11 @@ def test_batch_is_sealed_after_its_rows(app, connection):
     connection.commit()
     batch.wait(TIMEOUT)
     assert handle.result(TIMEOUT) == 3
+
+
+def test_batch_is_sealed_in_the_tenant_of_its_handle(app, connection):
+    batch = muster.Client(tenant="shop").batch(app.open_batch("import").id)
+    app.outbox(connection).seal(batch)
+    rows = connection.execute("SELECT tenant FROM muster_outbox").fetchall()
+    connection.rollback()
+    assert ("shop",) in rows

@@ -244,6 +244,12 @@ describe("outbox", () => {
     await assert.rejects(muster.enqueue(job, 2, { batch: batch.id }), { reason: "BATCH_SEALED" });
   });
 
+  test("a batch is sealed in the tenant of its handle", async (t) => {
+    const query = t.mock.fn(async () => {});
+    await muster.outbox({ query }).seal(new Muster({ tenant: "shop" }).batch(crypto.randomUUID()));
+    assert.match(JSON.stringify(query.mock.calls[0].arguments), /shop/);
+  });
+
   test("a TestMuster records the job instead of inserting it", async () => {
     const [recorder, job] = [new TestMuster(), defineJob("recorded")];
     await recorder.outbox({ query: assert.fail }).enqueue(job, { order: 17 }, { key: "order-17" });

@@ -83,7 +83,9 @@ class Outbox:
         if self._cluster.intercept:
             yield from batch._seal()
         else:
-            row = pb.JobSpec(id=check.new_id(), kind=_SEAL_KIND, batch=batch.id, tenant=self._default_tenant())
+            config = batch._connection.config
+            tenant = config.tenant if config.tenant_is_explicit else self._default_tenant()
+            row = pb.JobSpec(id=check.new_id(), kind=_SEAL_KIND, batch=batch.id, tenant=tenant)
             yield from self._execute(*self._statement([row]))
 
     def _default_tenant(self) -> str:

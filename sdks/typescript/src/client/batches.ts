@@ -51,6 +51,11 @@ export class BatchHandle {
     this.id = id;
   }
 
+  /** @internal */
+  get tenant(): string | undefined {
+    return this.#scope.tenant;
+  }
+
   /** Enqueues jobs in this batch, like `Muster.enqueueMany`. */
   add<Result>(jobs: readonly JobRequest<Result>[], options: BulkOptions = {}): Promise<EnqueuedJob<Result>[]> {
     return enqueueMany(this.#scope, jobs, options, this.id);

@@ -97,7 +97,12 @@ export class Outbox {
   /** Inserts a row that seals the batch once the relay has enqueued the batch's earlier rows. */
   async seal(batch: BatchHandle): Promise<void> {
     const { backend, tenant } = this.#scope;
-    const row = { id: newId(), kind: SEAL_KIND, batch: check.uuid("batch.id", batch?.id), tenant };
+    const row = {
+      id: newId(),
+      kind: SEAL_KIND,
+      batch: check.uuid("batch.id", batch?.id),
+      tenant: batch.tenant ?? tenant,
+    };
     if (backend.replaceOutbox) await batch.seal();
     else await this.#connection.query(...this.#statement([row]));
   }
