@@ -66,6 +66,7 @@ class Simulation:
         end_lease = self.pool._end_lease
         self.pool._end_lease = lambda attempt: (self.ends.update([attempt.fence]), end_lease(attempt))
         monkeypatch.setattr(session.Session, "open", lambda stream, hello: self.on_hello(stream, hello))
+        monkeypatch.setattr(session.Session, "survey", ignore)
         monkeypatch.setattr(sessions, "random", self.random)
         for module in (pool, session, sessions):
             monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: self.now))

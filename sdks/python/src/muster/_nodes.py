@@ -155,6 +155,17 @@ class Nodes:
                     return True
         return False
 
+    def is_leaderless(self, timeout: float) -> Op[bool]:
+        """Returns whether a node responds and no node knows a leader."""
+        responded = False
+        for node in self._nodes:
+            status = yield from self.status(node, Channel(node.address, self._config), timeout)
+            if not isinstance(status, Failure):
+                if status.leader_id:
+                    return False
+                responded = True
+        return responded
+
     def _learn(self, source: Node, status: admin_pb2.GetStatusResponse) -> None:
         with self._lock:
             if status.cluster_id != self._cluster_id:

@@ -11,7 +11,7 @@ import { ClusterService, type GetStatusResponseJson } from "../gen/muster/v1/adm
 import type { CallOptions } from "./backend.js";
 import { Failure, Retries } from "./failure.js";
 import { Nodes, type Status } from "./nodes.js";
-import { currentTls, headers, type Settings } from "./settings.js";
+import { headers, secureContext, type Settings } from "./settings.js";
 
 /** The time that one node gets to respond, plus one second for each MiB of the request. */
 const ATTEMPT_TIME = 5 * SECOND;
@@ -77,7 +77,8 @@ async function createSender(settings: Settings): Promise<Sender> {
   if (!settings.tls) return { fetch: (url, init) => fetch(url, init), close: async () => {} };
   const undici = await import("undici");
   const dispatcher = new undici.Agent({
-    connect: (options, callback) => undici.buildConnector(currentTls(settings))(options, callback),
+    connect: (options, callback) =>
+      undici.buildConnector({ secureContext: secureContext(settings) })(options, callback),
   });
   const send = undici.fetch as unknown as (url: unknown, init: object) => Promise<Response>;
   return { fetch: (url, init) => send(url, { ...init, dispatcher }), close: () => dispatcher.destroy() };

@@ -56,10 +56,15 @@ export class Nodes {
     if (!this.#nodes.has(address)) this.#nodes.set(address, { avoidUntil: 0, untrusted: false });
   }
 
-  /** The leader if it is known and healthy, otherwise the node whose last failure is the oldest. */
-  pick(): string {
-    if (this.#leader !== undefined && this.#nodes.get(this.#leader)?.avoidUntil === 0) return this.#leader;
-    return [...this.#nodes].reduce((best, next) => (next[1].avoidUntil < best[1].avoidUntil ? next : best))[0];
+  /**
+   * The leader if it is known and healthy, otherwise the node whose last failure is the oldest. If `preferred` contains
+   * known nodes, only they are considered.
+   */
+  pick(preferred?: ReadonlySet<string>): string {
+    const subset = preferred && new Map([...this.#nodes].filter(([address]) => preferred.has(address)));
+    const nodes = subset?.size ? subset : this.#nodes;
+    if (this.#leader !== undefined && nodes.get(this.#leader)?.avoidUntil === 0) return this.#leader;
+    return [...nodes].reduce((best, next) => (next[1].avoidUntil < best[1].avoidUntil ? next : best))[0];
   }
 
   succeeded(address: string): void {

@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
-import { rootCertificates } from "node:tls";
+import { createSecureContext, rootCertificates, type SecureContext } from "node:tls";
 import * as check from "../core/check.js";
 import { InvalidArgumentError } from "../core/errors.js";
 import { readSecret, readText } from "../core/files.js";
@@ -99,8 +99,8 @@ function withDefaultAuthorities(ca: string): string {
   return [ca, ...rootCertificates, ...extra].join("\n");
 }
 
-/** The TLS options for a new connection. The file of authorities is read again, so that the CA can be replaced. */
-export function currentTls({ tls, caFile }: Settings): Settings["tls"] {
+/** The file of authorities is read again, so that the CA can be replaced. */
+function currentTls({ tls, caFile }: Settings): Settings["tls"] {
   if (!tls || !caFile) return tls;
   try {
     tls.ca = withDefaultAuthorities(pem("MUSTER_CA", readText("MUSTER_CA", caFile)));
@@ -108,6 +108,23 @@ export function currentTls({ tls, caFile }: Settings): Settings["tls"] {
     // The file may be in the middle of being replaced. The previous authorities remain in use.
   }
   return tls;
+}
+
+const secureContexts = new WeakMap<Settings, { ca: string | undefined; context: SecureContext }>();
+
+/**
+ * The TLS context for a new connection. Parsing the default authorities blocks the thread, so a context is reused until
+ * the CA changes. The client certificate and its key never change.
+ */
+export function secureContext(settings: Settings): SecureContext | undefined {
+  const tls = currentTls(settings);
+  if (!tls) return undefined;
+  let cached = secureContexts.get(settings);
+  if (!cached || cached.ca !== tls.ca) {
+    cached = { ca: tls.ca, context: createSecureContext(tls) };
+    secureContexts.set(settings, cached);
+  }
+  return cached.context;
 }
 
 function resolveTls(options: TlsOptions): Settings["tls"] {

@@ -10,6 +10,8 @@ from .attempt import Attempt
 
 # A node accepts frames of up to 20 MiB. A larger frame would end the session, and then be resent on the next one.
 _REPORT_BYTES_MAX = 8 << 20
+# A proxy may end a stream after 1 MiB, so each stream must get some reports acknowledged before it sends more.
+_FIRST_BYTES_MAX = 512 << 10
 _NOTE_BYTES_MAX = 3 << 20
 _REPORTS_MAX = 10_000
 _NOTE_INTERVAL = 1
@@ -20,9 +22,23 @@ class Outgoing:
         self._reports: OrderedDict[int, Attempt] = OrderedDict()
         self._notes: OrderedDict[int, Attempt] = OrderedDict()
         self._notes_at = 0.0
+        # The bytes that the stream may send until its first acknowledgement. They count from its first report.
+        self._allowance: float | None = None
+
+    def on_new_stream(self) -> None:
+        self._allowance = None
+
+    def on_acknowledged(self) -> None:
+        self._allowance = math.inf
+
+    @property
+    def _is_blocked(self) -> bool:
+        return self._allowance is not None and self._allowance <= 0
 
     @property
     def due_at(self) -> float:
+        if self._is_blocked:
+            return math.inf
         return 0 if self._reports else self._notes_at if self._notes else math.inf
 
     def queue_report(self, attempt: Attempt) -> None:
@@ -46,10 +62,17 @@ class Outgoing:
         while self._reports and len(reports) < count_max:
             attempt = next(iter(self._reports.values()))
             assert attempt.report is not None
-            size += attempt.report.ByteSize()
+            report_bytes = attempt.report.ByteSize()
+            size += report_bytes
             # A report with many children can exceed the limit on its own.
             if reports and size > _REPORT_BYTES_MAX:
                 break
+            if self._allowance is None:
+                self._allowance = _FIRST_BYTES_MAX
+            elif report_bytes > self._allowance:
+                self._allowance = 0
+                break
+            self._allowance -= report_bytes
             del self._reports[attempt.fence]
             reports.append(attempt.report)
             if attempt.fence in self._notes:
@@ -58,14 +81,16 @@ class Outgoing:
         if self._notes and now >= self._notes_at:
             # The oldest notes go first, so attempts that log a lot cannot starve the others.
             size = 0
-            while self._notes and size < _NOTE_BYTES_MAX:
+            while self._notes and size < _NOTE_BYTES_MAX and not self._is_blocked:
                 size += self._add_note(frame, self._notes.popitem(last=False)[1])
             if not self._notes:
                 self._notes_at = now + _NOTE_INTERVAL
 
-    @staticmethod
-    def _add_note(frame: pb.WorkerFrame, attempt: Attempt) -> int:
+    def _add_note(self, frame: pb.WorkerFrame, attempt: Attempt) -> int:
         assert attempt.notes is not None
         note = attempt.notes.take(attempt.id, attempt.fence)
         frame.notes.append(note)
-        return note.ByteSize()
+        size = note.ByteSize()
+        if self._allowance is not None:
+            self._allowance -= size
+        return size

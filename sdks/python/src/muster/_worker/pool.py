@@ -93,6 +93,7 @@ class Pool:
 
     def resend(self) -> None:
         """Marks unacknowledged reports and notes as unsent, because their session may not have delivered them."""
+        self.outgoing.on_new_stream()
         for attempt in self.attempts(*LEASED):
             if attempt.state in UNACKNOWLEDGED:
                 self.outgoing.queue_report(attempt)
@@ -135,6 +136,8 @@ class Pool:
                 self._stop(attempt, SHUTDOWN)
             elif job.isolation == pb.ISOLATION_WORKER:
                 self._exclusive.append(attempt)
+        if frame.acks:
+            self.outgoing.on_acknowledged()
         for ack in frame.acks:
             acknowledged = self._attempts.get(ack.fence)
             if acknowledged and acknowledged.state in UNACKNOWLEDGED:

@@ -23,6 +23,7 @@ from .states import SessionState
 
 # Proxies close streams that stay idle.
 _HEARTBEAT_SECONDS_MAX = 12
+_SURVEY_SECONDS_MAX = 1
 
 
 class Owner(Protocol):
@@ -51,6 +52,8 @@ class Session:
         self._requests: queue.SimpleQueue[pb.WorkRequest | None] = queue.SimpleQueue()
         self._closed = threading.Event()
         self._stream: Any = None
+        # Infinite while a survey is in flight.
+        self._surveyed_at = 0.0
         self.state: SessionState = "opening"
         self.welcome = pb.WorkerWelcome()
         self.ttl = 0.0
@@ -80,6 +83,25 @@ class Session:
     def heartbeat_at(self) -> float:
         # The protocol requires a frame every third of the TTL. A quarter leaves a margin for scheduling delays.
         return self.sent_at + min(self.ttl / 4, _HEARTBEAT_SECONDS_MAX)
+
+    @property
+    def survey_at(self) -> float:
+        if not self.is_resumable or self.state not in ("retiring", "disconnected"):
+            return math.inf
+        return max(self.alive_at, self._surveyed_at) + min(self.ttl / 6, _SURVEY_SECONDS_MAX)
+
+    def survey(self) -> None:
+        """Extends the deadline if the cluster has no leader, because it then neither resumes nor revokes leases."""
+        self._surveyed_at = math.inf
+        threading.Thread(target=self._survey, daemon=True).start()
+
+    def _survey(self) -> None:
+        asked_at = time.monotonic()
+        try:
+            if run(self._connection.nodes.is_leaderless(min(self.ttl / 6, _SURVEY_SECONDS_MAX))):
+                self.alive_at = max(self.alive_at, asked_at)
+        finally:
+            self._post(setattr, self, "_surveyed_at", asked_at)
 
     def open(self, hello: pb.WorkerHello) -> None:
         threading.Thread(target=self._run, args=(hello,), daemon=True).start()

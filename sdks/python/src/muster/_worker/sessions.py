@@ -63,6 +63,8 @@ class Sessions:
         timers = [self._open_at if self._open_at > time.monotonic() else math.inf]
         for session in self._all:
             timers.append(session.deadline)
+            if session.state != "active" and self._can_move(session):
+                timers.append(session.survey_at)
             if session.writable and session.state in SENDING:
                 timers.append(session.heartbeat_at)
                 if session is self._carrier():
@@ -78,6 +80,8 @@ class Sessions:
             elif session.state == "active" and now >= session.alive_at + session.ttl / 2 and self._can_move(session):
                 log.warning("%s does not respond; opening another session", session.node.address)
                 self._handle(session, "retire")
+            elif now >= session.survey_at and self._can_move(session):
+                session.survey()
 
     def open_if_needed(self, now: float) -> None:
         if self.find("opening", "active") or now < self._open_at:

@@ -6,7 +6,7 @@ import { SECOND } from "../../core/time.js";
 import { ClusterService } from "../../gen/muster/v1/admin_pb.js";
 import { CODES, Failure } from "../../net/failure.js";
 import type { Status } from "../../net/nodes.js";
-import { currentTls, headers, type Settings } from "../../net/settings.js";
+import { headers, secureContext, type Settings } from "../../net/settings.js";
 
 export const MESSAGE_BYTES_MAX = 32 << 20;
 export const RESPONSE_TIME = 5 * SECOND;
@@ -51,7 +51,13 @@ export class Connection {
     this.#manager = new SessionManager(
       address,
       { pingIntervalMs: 10 * SECOND, pingTimeoutMs: 20 * SECOND },
-      { ...currentTls(settings), maxSessionMemory: 128 },
+      {
+        // The getter runs while connecting, so an invalid certificate or key fails the call and not this constructor.
+        get secureContext() {
+          return address.startsWith("https:") ? secureContext(settings) : undefined;
+        },
+        maxSessionMemory: 128,
+      },
     );
     this.transport = createGrpcTransport({
       baseUrl: address,

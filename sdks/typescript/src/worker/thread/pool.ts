@@ -24,6 +24,8 @@ import { type AttemptEffect, type AttemptEvent, attemptTransition, holdsLease, i
 
 /** A node accepts frames of up to 20 MiB. A larger one would end the session and then be sent again. */
 const REPORT_BYTES_MAX = 8 << 20;
+/** A proxy may end a stream after 1 MiB, so each stream must get some reports acknowledged before it sends more. */
+const FIRST_BYTES_MAX = 512 << 10;
 const REPORTS_MAX = 10_000;
 const NOTE_BYTES_MAX = 2 << 20;
 const NOTE_INTERVAL = SECOND;
@@ -64,6 +66,8 @@ export class Pool implements SchedulerOwner {
   /** The leases whose notes go out in the current round. Later notes wait for the next round, so no job starves. */
   #round: Lease[] = [];
   #roundAt = -Infinity;
+  /** The bytes that the stream may send until its first acknowledgement. They count from its first report. */
+  #allowance: number | undefined;
   #held = 0;
   #unacknowledged = 0;
   #accepting = true;
@@ -92,6 +96,7 @@ export class Pool implements SchedulerOwner {
   }
 
   receive(session: Session, frame: NodeFrame): void {
+    if (frame.acks.length > 0) this.#allowance = Infinity;
     for (const ack of frame.acks) this.#acknowledge(ack);
     for (const job of frame.jobs) this.#arrive(session, job);
     for (const { fence, reason } of frame.stops) {
@@ -157,6 +162,7 @@ export class Pool implements SchedulerOwner {
 
   /** Queues all unacknowledged reports and notes again, for a new stream. */
   resend(): void {
+    this.#allowance = undefined;
     for (const lease of this.held()) {
       if (lease.report) this.#unsentReports.add(lease);
       if (lease.notes) this.#unsentNotes.add(lease);
@@ -212,8 +218,11 @@ export class Pool implements SchedulerOwner {
     };
     let bytes = 0;
     for (const lease of this.#unsentReports) {
-      bytes += (lease.report?.bytes ?? 0) + (lease.notes?.bytes ?? 0);
+      const size = (lease.report?.bytes ?? 0) + (lease.notes?.bytes ?? 0);
+      bytes += size;
       if (reports.length > 0 && (bytes > REPORT_BYTES_MAX || reports.length === REPORTS_MAX)) break;
+      if (size > (this.#allowance ?? Infinity)) return { reports, notes };
+      this.#allowance = (this.#allowance ?? FIRST_BYTES_MAX) - size;
       this.#unsentReports.delete(lease);
       reports.push({ jobId: lease.job.id, fence: lease.job.fence, outcome: lease.report?.outcome });
       takeNote(lease);
@@ -222,10 +231,13 @@ export class Pool implements SchedulerOwner {
       this.#round = [...this.#unsentNotes].toReversed();
       this.#roundAt = now();
     }
-    for (let noteBytes = 0, lease; noteBytes < NOTE_BYTES_MAX && (lease = this.#round.pop());) {
+    const noteBytesMax = Math.min(NOTE_BYTES_MAX, this.#allowance ?? Infinity);
+    let noteBytes = 0;
+    for (let lease; noteBytes < noteBytesMax && (lease = this.#round.pop());) {
       if (this.#unsentNotes.has(lease)) noteBytes += lease.notes?.bytes ?? 0;
       takeNote(lease);
     }
+    if (this.#allowance !== undefined) this.#allowance -= noteBytes;
     return { reports, notes };
   }
 

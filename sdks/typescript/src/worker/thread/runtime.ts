@@ -4,7 +4,7 @@ import type { ErrorDetails } from "../../core/errors.js";
 import { backoff, now, pause, SECOND } from "../../core/time.js";
 import type { NodeFrame, WorkerWelcome } from "../../gen/muster/v1/workers_pb.js";
 import type { Failure } from "../../net/failure.js";
-import { Nodes } from "../../net/nodes.js";
+import { Nodes, type Status } from "../../net/nodes.js";
 import type { FromHandlers, ThreadConfig } from "../messages.js";
 import { probe } from "./connection.js";
 import { serveHealth } from "./health.js";
@@ -25,6 +25,8 @@ const STOP_GRACE = 500;
 const BYE_TIME = 2 * SECOND;
 /** The longest backoff between hellos while leases wait to be resumed. */
 const RESUME_BACKOFF_MAX = 400;
+/** Unresponsive nodes must not delay a survey until the leases have expired. */
+const SURVEY_TIME_MAX = SECOND;
 const WARNING_INTERVAL = 10 * SECOND;
 
 /** `draining`: running jobs may finish. `stopping`: handlers are signalled. `leaving`: every job is reported. */
@@ -40,6 +42,8 @@ export class Runtime implements SessionOwner {
   readonly #sessions = new Set<Session>();
   /** The session that last carried reports. */
   #reporter: Session | undefined;
+  /** The nodes that responded to their latest survey since the last welcome. Hellos go to these nodes. */
+  #responsive = new Set<string>();
   #phase: Phase = "working";
   #phaseEnds = Infinity;
   #drained = false;
@@ -120,6 +124,7 @@ export class Runtime implements SessionOwner {
     }
     if (this.#connected) this.pool.stats.reconnects++;
     this.#connected = true;
+    this.#responsive = new Set();
     this.#warnedAt = -Infinity;
     this.#nodes.succeeded(session.address);
     void this.#nodes.refresh(session.address);
@@ -188,6 +193,22 @@ export class Runtime implements SessionOwner {
     // Unresponsive nodes must not delay the result until the leases have expired.
     const timeout = new Promise<boolean>((resolve) => setTimeout(resolve, this.config.sessionTtl / 4, false));
     return Promise.race([Promise.any(probes).catch(() => false), timeout]);
+  }
+
+  async isLeaderless(): Promise<boolean> {
+    const responsive = this.#responsive;
+    const statuses: Status[] = [];
+    const probes = this.#nodes.addresses.map(async (address) => {
+      try {
+        statuses.push(await probe(address, this.config.settings));
+        responsive.add(address);
+      } catch {
+        responsive.delete(address);
+      }
+    });
+    await Promise.race([Promise.all(probes), pause(Math.min(this.config.sessionTtl / 6, SURVEY_TIME_MAX))]);
+    // A node that withholds its status reports no cluster id, and may know a leader.
+    return statuses.some(({ clusterId }) => clusterId !== "") && !statuses.some(({ hasLeader }) => hasLeader);
   }
 
   #perform(session: Session, effect: SessionEffect): void {
@@ -326,7 +347,10 @@ export class Runtime implements SessionOwner {
     const needsSession = this.#phase === "working" || !this.pool.isEmpty;
     if (needsSession && !this.#find("active") && !this.#find("opening") && now() >= this.#connectAt) {
       const resume = this.#resumption.request(this.pool.held());
-      this.#sessions.add(new Session(this.#nodes.pick(), this.config, this, resume, this.#resumption.timeout));
+      // Surveys end with the last lease, so their results become stale.
+      const isSurveying = [...this.#sessions].some(({ leases }) => leases > 0);
+      const address = this.#nodes.pick(isSurveying ? this.#responsive : undefined);
+      this.#sessions.add(new Session(address, this.config, this, resume, this.#resumption.timeout));
     }
     for (const session of this.#sessions) session.wake();
   }

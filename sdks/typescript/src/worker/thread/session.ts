@@ -19,6 +19,7 @@ import { isConnected, type SessionEvent, type SessionState } from "./states.js";
 
 /** Proxies close a stream on which the worker is silent. */
 const HEARTBEAT_INTERVAL_MAX = 10 * SECOND;
+const SURVEY_INTERVAL_MAX = SECOND;
 
 export type Frame = MessageInitShape<typeof WorkerFrameSchema>;
 
@@ -35,6 +36,8 @@ export interface SessionOwner {
   failed(session: Session, event: SessionEvent, failure: Failure): void;
   /** Whether a node other than this one knows a leader. */
   hasLeaderWithout(address: string): Promise<boolean>;
+  /** Whether a node responds and no node knows a leader. */
+  isLeaderless(): Promise<boolean>;
 }
 
 /** One stream to one node, from the hello to its end. */
@@ -59,6 +62,8 @@ export class Session {
   #graceEnds = -Infinity;
   #polledAt = 0;
   #polling = false;
+  /** Infinite while a survey is in flight. */
+  #surveyedAt = 0;
   #sentAt = -Infinity;
   #wake: (() => void) | undefined;
 
@@ -102,6 +107,10 @@ export class Session {
       if (this.resumable && time - this.#aliveAt >= this.#ttl / 2) this.owner.retire(this, "is not responding");
       if (!this.#polling && time - Math.max(this.#aliveAt, this.#polledAt) >= this.#ttl / 3) void this.#poll();
     }
+    if (this.resumable && this.leases > 0 && (this.state === "retiring" || this.state === "disconnected")) {
+      const interval = Math.min(this.#ttl / 6, SURVEY_INTERVAL_MAX);
+      if (time - Math.max(this.#aliveAt, this.#surveyedAt) >= interval) void this.#survey();
+    }
   }
 
   /** Confirms the start of a suspect, and returns the new time limit of its attempt. Rejects with a `Failure`. */
@@ -141,6 +150,14 @@ export class Session {
     } finally {
       this.#polling = false;
     }
+  }
+
+  /** Extends the deadline if the cluster has no leader, because it then neither resumes nor revokes leases. */
+  async #survey(): Promise<void> {
+    const startedAt = now();
+    this.#surveyedAt = Infinity;
+    if (await this.owner.isLeaderless()) this.#aliveAt = Math.max(this.#aliveAt, startedAt);
+    this.#surveyedAt = startedAt;
   }
 
   async #read(resume: Resume | undefined): Promise<void> {
