@@ -30,6 +30,7 @@ pub(super) struct Pulse {
     probed_at: Instant,
     /// If the worker wants to be notified of [`Silence::HalfTtl`], the earliest time from which that silence counts.
     warn_from: Option<Instant>,
+    is_resumable: bool,
     probe: Option<BoxFuture<'static, bool>>,
 }
 
@@ -40,7 +41,7 @@ impl Pulse {
         channel: Channel,
         ttl: Duration,
         alive_at: Instant,
-        warns: bool,
+        is_resumable: bool,
     ) -> Self {
         Self {
             members,
@@ -49,7 +50,8 @@ impl Pulse {
             ttl,
             alive_at,
             probed_at: alive_at,
-            warn_from: warns.then(Instant::now),
+            is_resumable,
+            warn_from: is_resumable.then(Instant::now),
             probe: None,
         }
     }
@@ -89,7 +91,7 @@ impl Pulse {
                 }
                 () = tokio::time::sleep_until(probe_at), if self.probe.is_none() => {
                     self.probed_at = Instant::now();
-                    let probe = probe_node(Arc::clone(&self.members), self.address.clone(), self.channel.clone());
+                    let probe = probe_node(Arc::clone(&self.members), self.address.clone(), self.channel.clone(), self.is_resumable);
                     self.probe = Some(Box::pin(probe));
                 }
             }
@@ -105,9 +107,11 @@ async fn probe_result(probe: &mut Option<BoxFuture<'static, bool>>) -> bool {
     }
 }
 
-/// Returns true if the node is alive and in contact with the cluster. The probe uses the session's own connection.
-async fn probe_node(members: Arc<Members>, address: String, channel: Channel) -> bool {
+/// Returns true if the leases are known to be valid. The probe uses the session's own connection.
+async fn probe_node(members: Arc<Members>, address: String, channel: Channel, is_resumable: bool) -> bool {
     match members.query(&address, channel).await {
+        // Behind a proxy, any node may respond. The node of a resumable session shows that it is alive by sending frames.
+        Ok(status) if is_resumable && (status.leader_id != 0 || status.node_id == 0) => false,
         // Leases cannot be revoked while the cluster has no leader. However, this node may be partitioned from a leader
         // that other nodes know.
         Ok(status) => status.leader_id != 0 || !members.other_member_knows_leader(&address).await,

@@ -316,10 +316,7 @@ impl Sessions {
                 }
                 Effect::CloseStream => session.deadline = session.stream.take().map(|stream| stream.leases_until()),
                 Effect::LoseLeases => pool.lose_leases(number),
-                Effect::StartGrace => {
-                    let grace_end = Instant::now() + self.reconnect_grace.min(ttl);
-                    session.deadline = session.deadline.max(Some(grace_end));
-                }
+                Effect::StartGrace => session.deadline = Some(Instant::now() + self.reconnect_grace.min(ttl)),
                 Effect::MoveLeases => pool.move_leases(number),
             }
         }

@@ -40,7 +40,7 @@ pub(super) enum StreamEvent {
     NotOpened(Box<OpenFailure>),
     /// The node sent a message with new jobs, acknowledgements or stop requests.
     Frame(v1::NodeFrame),
-    /// A resumable session with leases has shown no sign of life for half of its TTL.
+    /// A resumable session has shown no sign of life for half of its TTL.
     Silent,
     /// The stream has ended or timed out, with this consequence for its session.
     Ended(Event),
@@ -159,8 +159,8 @@ fn retry_if_session_closed(attempt: Attempt) -> Attempt {
 }
 
 impl Stream {
-    /// Waits for the node's next message or for the session to close. If `busy` is true, the worker holds leases, and
-    /// the session is treated as closed once the node has been silent for the session's TTL. Cancel-safe.
+    /// Waits for the node's next message or for the session to close. If the session is resumable or `busy` with
+    /// leases, it is treated as closed once the node has been silent for the session's TTL. Cancel-safe.
     pub(super) async fn next(&mut self, busy: bool) -> StreamEvent {
         loop {
             tokio::select! {
@@ -183,7 +183,7 @@ impl Stream {
                         return StreamEvent::Ended(self.end_event());
                     }
                 },
-                silence = self.pulse.silence(), if busy => return match silence {
+                silence = self.pulse.silence(), if busy || self.is_resumable() => return match silence {
                     Silence::HalfTtl => StreamEvent::Silent,
                     Silence::WholeTtl => StreamEvent::Ended(Event::Expire),
                 },
