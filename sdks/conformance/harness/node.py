@@ -170,7 +170,8 @@ class Node(grpc.GenericRpcHandler):
             welcome.resume_token = RESUME_TOKEN
             welcome.resumed = self.resumes and session.hello.resume.token == RESUME_TOKEN
         yield pb.WorkResponse(welcome=welcome).SerializeToString()
-        while isinstance(item := session.outgoing.get(), pb.NodeFrame):
+        idle_seconds = welcome.session_ttl.seconds / 8 if welcome.resume_token else None
+        while isinstance(item := session.next_outgoing(idle_seconds), pb.NodeFrame):
             yield pb.WorkResponse(work=item).SerializeToString()
         if item is not None:
             item.abort(context)

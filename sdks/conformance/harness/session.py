@@ -22,6 +22,8 @@ class Session:
         self.hello = hello
         self.tenant = tenant
         self.acknowledges = True
+        #: Whether a session with a resume token sends empty frames as signs of life.
+        self.shows_life = True
         self.has_ended = False
         self.frames: list[pb.WorkerFrame] = []
         self.arrivals: list[float] = []
@@ -39,6 +41,15 @@ class Session:
                     break
         self.has_ended = True
         self.outgoing.put(None)
+
+    def next_outgoing(self, idle_seconds: float | None) -> pb.NodeFrame | Rejection | None:
+        """Waits for an item of `outgoing`, or returns an empty frame after `idle_seconds`."""
+        while True:
+            try:
+                return self.outgoing.get(timeout=idle_seconds)
+            except queue.Empty:
+                if self.shows_life:
+                    return pb.NodeFrame()
 
     def send(self, **frame: Any) -> None:
         self.outgoing.put(pb.NodeFrame(**frame))

@@ -6,6 +6,7 @@
 import functools
 import json
 import re
+import signal
 import time
 
 import grpc
@@ -24,6 +25,8 @@ from muster_harness import TIMEOUT
 QUIET_SECONDS = 90
 #: Longer than the default session TTL plus the time that a proxy needs to notice.
 NO_QUORUM_SECONDS = 25
+#: Longer than an election plus the default session TTL and reconnect grace.
+FROZEN_SECONDS = 25
 #: Shorter than the default reconnect grace.
 OUTAGE_SECONDS = 2
 
@@ -146,6 +149,20 @@ def test_reload_restarts_no_job(proxy, fleet):
     fleet.start_jobs(2)
     proxy.reload()
     fleet.run_short_jobs()
+    fleet.finish_jobs()
+
+
+def test_frozen_node_restarts_no_job(cluster, fleet):
+    fleet.start_jobs(2)
+    for name in fleet.workers:
+        frozen = cluster.nodes[fleet.node_of(name)]
+        frozen.send_signal(signal.SIGSTOP)
+        try:
+            time.sleep(FROZEN_SECONDS)
+        finally:
+            frozen.send_signal(signal.SIGCONT)
+        cluster.wait_until_ready()
+        fleet.run_short_jobs()
     fleet.finish_jobs()
 
 

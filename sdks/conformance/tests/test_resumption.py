@@ -103,15 +103,14 @@ def test_rule_34_report_in_flight_is_listed_and_resent_until_it_is_acknowledged(
 
 
 def test_rule_34_job_stops_after_the_grace_and_is_not_stranded(node, connect):
-    node.session_ttl = SHORT_TTL
-    worker, first = connect(slots=4)
+    grace = 2
+    worker, first = connect(slots=4, reconnect_grace=grace)
     running = worker.start(first, do("wait"))
-    node.session_ttl = 600
     node.hello.responds.clear()
     closed_at = time.monotonic()
     first.close()
     assert worker.event("ended", running)["stop"] == "lease_lost"
-    assert time.monotonic() - closed_at > 0.95 * SHORT_TTL
+    assert time.monotonic() - closed_at > 0.9 * grace
     node.hello.responds.set()
     second = node.next_session()
     second.expect_credits(4)
@@ -182,12 +181,32 @@ def test_rule_34_leases_move_from_a_silent_node(node, peer, connect):
     node.session_ttl = 2 * SHORT_TTL
     worker, old = connect(f"{node.address},{peer.address}")
     running = worker.start(old, do("wait"))
+    old.shows_life = False
     node.get_status.always = node.hello.always = Loss.SILENCE
     peer.status.leader_id = 2
     new = peer.next_session()
     assert lists(new.hello, running)
     new.stop(running, "CANCEL")
     assert worker.event("ended", running)["stop"] == "cancel"
+
+
+@pytest.mark.parametrize("count", [0, 1], ids=["idle", "busy"])
+def test_rule_34_status_response_does_not_hide_a_silent_stream(node, connect, count):
+    # Behind a proxy, another node responds in place of a frozen one.
+    node.session_ttl = 2 * SHORT_TTL
+    worker, old = connect()
+    running = [worker.start(old, do("wait")) for _ in range(count)]
+    old.shows_life = False
+    assert lists(node.next_session().hello, *running)
+
+
+def test_rule_34_job_outlives_the_grace_while_there_is_no_leader(node, connect):
+    grace = 4
+    worker, old = connect(reconnect_grace=grace)
+    running = worker.start(old, do("sleep", 1_250 * grace))
+    node.status.leader_id, node.hello.always = 0, NO_LEADER
+    old.close()
+    assert worker.event("ended", running)["stop"] is None
 
 
 def test_rule_34_unanswered_hello_does_not_use_up_the_lease(node, connect):
@@ -197,6 +216,7 @@ def test_rule_34_unanswered_hello_does_not_use_up_the_lease(node, connect):
     running = worker.start(old, do("wait"))
     node.session_ttl = 600
     node.get_status.faults, node.hello.faults = [Loss.SILENCE], [Loss.SILENCE]
+    old.shows_life = False
     node.next_session().stop(running, "CANCEL")
     assert worker.event("ended", running)["stop"] == "cancel"
 

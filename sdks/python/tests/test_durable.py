@@ -812,3 +812,18 @@ def test_signal_can_be_received_in_sequence(app, in_task):
         return await (asyncio.create_task(receive_all(job)) if in_task else receive_all(job))
 
     assert run(app, handler, signals={"go": list(range(10))}).result == list(range(10))
+
+
+def test_step_is_resent_after_an_outage_that_exceeds_the_timeout(app):
+    errors = [
+        muster.NotDone("no leader", "UNAVAILABLE", "NO_LEADER"),
+        muster.OutcomeUnknown("no response", "DEADLINE_EXCEEDED", "NO_ANSWER"),
+    ]
+
+    def respond(request, tenant):
+        yield 0.001
+        if errors:
+            raise errors.pop()
+        return workers_pb2.KeepStepResponse()
+
+    assert run_with(app, lambda job: job.step("pay", lambda: None), respond).HasField("succeeded")

@@ -1,4 +1,4 @@
-"""Retries the calls of a handler while a quota, the backlog or the cluster's memory is full."""
+"""Retries the calls of a handler while the cluster is unavailable, or a quota, the backlog or the memory is full."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 M = TypeVar("M", bound=Message)
 
 FULL = ("QUOTA_EXCEEDED", "MEMORY_FULL", "BACKLOG_FULL")
+_OUTAGE_CODES = ("UNAVAILABLE", "DEADLINE_EXCEEDED")
 # A quarter of the shortest heartbeat timeout.
 _HEARTBEAT_SECONDS = 0.25
 # The time that the worker needs to report an outcome before the attempt times out.
@@ -31,7 +32,7 @@ def capacity_delay(error: ClusterError) -> float | None:
 
 
 def call_with_capacity(context: Context, request: Message, response: type[M]) -> Op[M]:
-    """Retries until the call's deadline, or for the rest of the attempt if the cluster marks rejections as `paced`."""
+    """Retries until the call's deadline, or for the rest of the attempt after an outage or a `paced` rejection."""
     connection = context._connection
     deadline = time.monotonic() + connection.config.timeout
     paced, maybe_done = 0, False
@@ -48,6 +49,9 @@ def call_with_capacity(context: Context, request: Message, response: type[M]) ->
                 if not paced:
                     logging.getLogger("muster").warning("Job %s is waiting for capacity: %s", context.id, error)
                 delay, paced = backoff(paced, 0.05, 0.8), paced + 1
+                deadline = now + delay + connection.config.timeout
+            elif error.code in _OUTAGE_CODES and time_left > 0:
+                delay = _HEARTBEAT_SECONDS
                 deadline = now + delay + connection.config.timeout
             elif delay is None or delay >= min(deadline - now, time_left - _REPORT_SECONDS):
                 if maybe_done:

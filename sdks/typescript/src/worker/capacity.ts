@@ -1,4 +1,4 @@
-// Retries the calls of a handler while a quota, the backlog, the memory or the disks are full.
+// Retries the calls of a handler during an outage, and while a quota, the backlog, the memory or the disks are full.
 
 import type { DescMethod } from "@bufbuild/protobuf";
 import { OutcomeUnknownError, RequestError } from "../core/errors.js";
@@ -10,13 +10,14 @@ import type { StepOwner } from "./steps/owner.js";
 const HEARTBEAT_INTERVAL = SECOND / 4;
 /** The time that the worker needs to report an outcome before the attempt times out. */
 const REPORT_TIME = SECOND;
+const OUTAGE_CODES = ["unavailable", "deadline_exceeded"];
 
 /** The retry delay, if the cluster temporarily lacks capacity for the call. */
 export function capacityDelay({ code, reason, retryAfter }: RequestError): number | undefined {
   return code === "resource_exhausted" && reason !== "OVERLOADED" ? retryAfter : undefined;
 }
 
-/** Retries until the call's deadline, or for the rest of the attempt if the cluster marks rejections as `paced`. */
+/** Retries until the call's deadline, or for the rest of the attempt after an outage or a `paced` rejection. */
 export async function callWithCapacity<M extends DescMethod>(
   owner: StepOwner,
   method: M,
@@ -36,6 +37,9 @@ export async function callWithCapacity<M extends DescMethod>(
       if (delay !== undefined && "paced" in error.facts && owner.timeLeft() > 0) {
         if (paced++ === 0) owner.warn(`Job ${owner.job.id} is waiting for capacity: ${error.message}`);
         delay = backoff(paced + 2, SECOND);
+        deadline = now() + delay + timeout;
+      } else if (OUTAGE_CODES.includes(error.code) && owner.timeLeft() > 0) {
+        delay = HEARTBEAT_INTERVAL;
         deadline = now() + delay + timeout;
       } else if (delay === undefined || delay >= Math.min(deadline - now(), owner.timeLeft() - REPORT_TIME)) {
         // A later rejection does not prove that an unanswered request had no effect.

@@ -57,10 +57,9 @@ class Session:
         self.state: SessionState = "opening"
         self.welcome = pb.WorkerWelcome()
         self.ttl = 0.0
-        self.grace_ends = 0.0
         #: Reports for the first frame. They are never resent, because the next hello omits their leases.
         self.handed_back: list[pb.AttemptReport] = []
-        #: The last time at which the node was certainly in contact with the cluster.
+        #: The time from which the TTL counts: the last sign of life, unless `start_grace` has moved it.
         self.alive_at = self.sent_at = time.monotonic()
         #: Whether the previous frame has left. Reports that finish in the meantime share the next frame.
         self.writable = True
@@ -73,7 +72,12 @@ class Session:
     @property
     def deadline(self) -> float:
         """The time from which the cluster may reassign the session's jobs."""
-        return math.inf if self.state == "opening" else max(self.alive_at + self.ttl, self.grace_ends)
+        return math.inf if self.state == "opening" else self.alive_at + self.ttl
+
+    @property
+    def retire_at(self) -> float:
+        """The time at which a silent session is replaced, because a dead host does not reset the connection."""
+        return self.alive_at + self.ttl / 2 if self.state == "active" and self.is_resumable else math.inf
 
     @property
     def is_resumable(self) -> bool:
@@ -89,6 +93,10 @@ class Session:
         if not self.is_resumable or self.state not in ("retiring", "disconnected"):
             return math.inf
         return max(self.alive_at, self._surveyed_at) + min(self.ttl / 6, _SURVEY_SECONDS_MAX)
+
+    def start_grace(self, grace: float) -> None:
+        """Sets the deadline to the end of the grace, even if that is earlier."""
+        self.alive_at = time.monotonic() + min(grace, self.ttl) - self.ttl
 
     def survey(self) -> None:
         """Extends the deadline if the cluster has no leader, because it then neither resumes nor revokes leases."""
@@ -203,6 +211,9 @@ class Session:
                 continue
             asked_at = time.monotonic()
             status = run(nodes.status(self.node, self._channel, 2 * interval))
+            # Behind a proxy, any node may respond. The node of a resumable session sends frames while it is alive.
+            if self.is_resumable and (isinstance(status, Failure) or status.leader_id):
+                continue
             # A node that withholds its status from this caller is still alive.
             if isinstance(status, Failure) and not (status.from_cluster and status.code == "PERMISSION_DENIED"):
                 continue

@@ -62,7 +62,7 @@ class Sessions:
     def next_timer(self) -> float:
         timers = [self._open_at if self._open_at > time.monotonic() else math.inf]
         for session in self._all:
-            timers.append(session.deadline)
+            timers += (session.deadline, session.retire_at)
             if session.state != "active" and self._can_move(session):
                 timers.append(session.survey_at)
             if session.writable and session.state in SENDING:
@@ -77,7 +77,7 @@ class Sessions:
                 if session.state in SENDING:
                     self._on_lost(session, silent(session.node.address))
                 self._handle(session, "expire")
-            elif session.state == "active" and now >= session.alive_at + session.ttl / 2 and self._can_move(session):
+            elif now >= session.retire_at:
                 log.warning("%s does not respond; opening another session", session.node.address)
                 self._handle(session, "retire")
             elif now >= session.survey_at and self._can_move(session):
@@ -178,7 +178,7 @@ class Sessions:
                 case "lose_leases":
                     self._pool.expire(session)
                 case "start_grace":
-                    session.grace_ends = time.monotonic() + min(self._resumption.grace, session.ttl)
+                    session.start_grace(self._resumption.grace)
                 case "move_leases":
                     self._pool.move_leases(session, self.find("active"))
 

@@ -57,9 +57,8 @@ export class Session {
   readonly #connection: Connection;
   readonly #abort = new AbortController();
   #ttl: number;
-  /** When the node was last known to be alive and in contact with the cluster. */
+  /** The time from which the TTL counts: the last sign of life, unless `startGrace` has moved it. */
   #aliveAt = now();
-  #graceEnds = -Infinity;
   #polledAt = 0;
   #polling = false;
   /** Infinite while a survey is in flight. */
@@ -81,11 +80,12 @@ export class Session {
 
   /** The cluster may reassign this session's jobs from this time on. */
   get leasesUntil(): number {
-    return Math.max(this.#aliveAt + this.#ttl, this.#graceEnds);
+    return this.#aliveAt + this.#ttl;
   }
 
+  /** Makes the leases last until the end of the grace, even if that is earlier. */
   startGrace(): void {
-    this.#graceEnds = now() + Math.min(this.config.reconnectGrace, this.#ttl);
+    this.#aliveAt = now() + Math.min(this.config.reconnectGrace, this.#ttl) - this.#ttl;
   }
 
   /** Makes the stream ask its owner for a frame. */
@@ -101,7 +101,7 @@ export class Session {
         this.owner.failed(this, "expire", Failure.noAnswer(this.address, this.openTimeout));
     } else if (!isConnected(this.state)) {
       if (this.leases === 0 || time >= this.leasesUntil) this.owner.handle(this, "expire");
-    } else if (this.leases > 0) {
+    } else if (this.leases > 0 || this.resumable) {
       if (time >= this.leasesUntil) return this.owner.failed(this, "expire", Failure.noAnswer(this.address, this.#ttl));
       // A dead host does not reset the connection.
       if (this.resumable && time - this.#aliveAt >= this.#ttl / 2) this.owner.retire(this, "is not responding");
@@ -142,8 +142,11 @@ export class Session {
     this.#polling = true;
     const polledAt = (this.#polledAt = now());
     try {
+      const { hasLeader, clusterId } = await this.#connection.status();
+      // Behind a proxy, any node may respond. The node of a resumable session sends frames while it is alive.
+      if (this.resumable && (hasLeader || clusterId === "")) return;
       // A cluster without a leader revokes no leases, but this node may be the only one that has lost the leader.
-      const alive = (await this.#connection.status()).hasLeader || !(await this.owner.hasLeaderWithout(this.address));
+      const alive = hasLeader || !(await this.owner.hasLeaderWithout(this.address));
       if (alive && isConnected(this.state)) this.#aliveAt = Math.max(this.#aliveAt, polledAt);
     } catch {
       // The leases expire unless a later poll or frame arrives in time.
