@@ -116,8 +116,16 @@ async fn jobs_that_arrive_or_are_given_up_after_the_hello_are_handed_back() {
             Act::Accept
         }
     };
-    let mut node = Fake::start_with_ttl(&cluster(), SHORT_TTL, script).await;
-    let (mut old, _stop) = start(&mut node).await;
+    let mut node = Fake::start(&cluster(), script).await;
+    let (contexts, mut started) = tokio::sync::mpsc::unbounded_channel();
+    let worker = worker(&node).raw_handler("hold", move |_, context: Context| {
+        let _ = contexts.send(context);
+        std::future::pending()
+    });
+    tokio::spawn(worker.build().unwrap().run_until(std::future::pending()));
+    let mut old = node.worker().await;
+    old.job(1, "hold", "").await;
+    let context = within(started.recv()).await.unwrap();
     old.send(v1::NodeFrame {
         go_elsewhere: true,
         ..v1::NodeFrame::default()
@@ -125,9 +133,7 @@ async fn jobs_that_arrive_or_are_given_up_after_the_hello_are_handed_back() {
     .await;
     old.job(2, "echo", "").await;
     old.stop(1, Reason::LeaseLost).await;
-    // The old stream keeps sending heartbeats until the welcome.
-    within(async { while !old.next().await.quiet {} }).await;
-    assert!(!old.next().await.bye);
+    within(context.cancelled()).await;
     welcome.notify_one();
 
     let mut new = node.worker().await;
