@@ -10,7 +10,7 @@ from .attempt import Attempt
 
 # A node accepts frames of up to 20 MiB. A larger frame would end the session, and then be resent on the next one.
 _REPORT_BYTES_MAX = 8 << 20
-# A proxy may end a stream after 1 MiB, so each stream must get some reports acknowledged before it sends more.
+# A proxy may end a stream after 1 MiB, so some resent reports must be acknowledged before a stream sends more.
 _FIRST_BYTES_MAX = 512 << 10
 _NOTE_BYTES_MAX = 3 << 20
 _REPORTS_MAX = 10_000
@@ -26,7 +26,7 @@ class Outgoing:
         self._allowance: float | None = None
 
     def on_new_stream(self) -> None:
-        self._allowance = None
+        self._allowance = None if self._reports else math.inf
 
     def on_acknowledged(self) -> None:
         self._allowance = math.inf

@@ -93,13 +93,13 @@ class Pool:
 
     def resend(self) -> None:
         """Marks unacknowledged reports and notes as unsent, because their session may not have delivered them."""
-        self.outgoing.on_new_stream()
         for attempt in self.attempts(*LEASED):
             if attempt.state in UNACKNOWLEDGED:
                 self.outgoing.queue_report(attempt)
             if attempt.notes:
                 attempt.notes.rewind()
                 self.outgoing.queue_notes(attempt)
+        self.outgoing.on_new_stream()
 
     def fill_abandoned(self, frame: pb.WorkerFrame, sent: list[int]) -> list[int]:
         """Adds the abandoned attempts unless their fences equal `sent`. Returns their fences."""

@@ -162,7 +162,7 @@ export class Pool implements SchedulerOwner {
 
   /** Queues all unacknowledged reports and notes again, for a new stream. */
   resend(): void {
-    this.#allowance = undefined;
+    this.#allowance = this.#unacknowledged > 0 ? undefined : Infinity;
     for (const lease of this.held()) {
       if (lease.report) this.#unsentReports.add(lease);
       if (lease.notes) this.#unsentNotes.add(lease);
