@@ -13,7 +13,8 @@ import { createServer } from "node:net";
  */
 export async function freePort() {
   for (let attempt = 0; attempt < 1000; attempt++) {
-    const port = randomInt(10_000, 32_000);
+    // Browsers and `fetch` block port 10080.
+    const port = randomInt(10_100, 32_000);
     const lock = createSocket("udp4").unref();
     try {
       await once(lock.bind(port, "127.0.0.1"), "listening");
@@ -26,5 +27,5 @@ export async function freePort() {
       if (error.code !== "EADDRINUSE") throw error;
     }
   }
-  throw new Error("Found no free port from 10000 to 31999");
+  throw new Error("Found no free port from 10100 to 31999");
 }

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from .waiting import TIMEOUT
 
 #: Below the ephemeral range, so that no outgoing connection takes a port while its server is down.
-_PORTS = range(10_000, 32_000)
+_PORTS = range(10_100, 32_000)  # Browsers and Node.js block port 10080.
 _OPEN_FILES = 1024
 
 
