@@ -17,6 +17,9 @@ pub async fn call_json(address: &str, rpc: &str, message: Value) -> Value {
             "-sS",
             "-m",
             "90",
+            // A node can reject a call without reading its body, which would interrupt an upload that began unasked.
+            "--expect100-timeout",
+            "90",
             "-H",
             "content-type: application/json",
             "-d",
