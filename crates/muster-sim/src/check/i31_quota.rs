@@ -239,7 +239,7 @@ mod tests {
     fn children_may_exceed_the_quota_but_count_towards_it() {
         let child = |job, detached| {
             accepted_as(id(job), |job| {
-                job.origin = crate::history::Origin::Parent;
+                job.origin = Origin::Parent;
                 job.extras.parent_step = Some(ParentStep {
                     job: HANDLER,
                     name: "pack".into(),
