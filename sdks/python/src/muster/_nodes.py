@@ -75,6 +75,10 @@ class Node:
     avoid_until: float = 0
     bypass_until: float = 0
 
+    @property
+    def is_unreachable_hint(self) -> bool:
+        return not self.given and self.bypass_until > time.monotonic()
+
 
 class Nodes:
     """Addresses learned from the cluster are hints: the given addresses are never dropped, and are tried first."""
@@ -87,6 +91,7 @@ class Nodes:
         self._cluster_id = ""
         self._leader_id = 0
         self._membership = 0
+        self._skipped_hint = False
         self._refresh_at = 0.0
 
     def pick(self) -> tuple[Node, float]:
@@ -104,6 +109,10 @@ class Nodes:
     def connect(self, deadline: float, backs_off: bool = True) -> Op[tuple[Node, Channel] | Failure]:
         """Selects a node and verifies a new connection with `GetStatus`. On failure, nothing else was sent."""
         node, wait = self.pick()
+        # An avoided address may be a proxy, and the only way to the other nodes. It gets every second attempt.
+        self._skipped_hint = not backs_off and node.is_unreachable_hint and not self._skipped_hint
+        if self._skipped_hint:
+            node = min(self._nodes, key=lambda node: (node.is_unreachable_hint, node.avoid_until))
         if wait and backs_off:
             yield max(0, min(wait, deadline - time.monotonic()))
         channel = node.channel
