@@ -380,7 +380,8 @@ fn known_sessions(core: &muster_core::Core) -> Vec<ReplicatedSession> {
     core.attached_sessions()
         .map(|row| ReplicatedSession {
             session: row.spec.session,
-            ttl: row.spec.ttl,
+            // A worker counts its TTL from the node's last frame, which can be a third of the TTL after the last renewal.
+            ttl: row.spec.ttl + if row.resumable { row.spec.ttl / 3 } else { 0 },
             vouched_at: row.vouched_at.max(row.opened_at),
         })
         .collect()

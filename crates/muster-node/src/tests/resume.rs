@@ -113,7 +113,8 @@ async fn stopping_node_leaves_the_leases_and_charges_no_crash() {
     worker.node.context().hub.links()[0].ask_close(SessionEnd::Shutdown);
     assert!(session.next().await.is_none());
     assert_eq!(worker.fake.job(JOB).unwrap().state, JobState::Running);
-    assert_eq!(worker.loss().await.1, 0);
+    let (waited, crashes) = worker.loss().await;
+    assert_eq!((waited.as_secs(), crashes), (13, 0));
 }
 
 #[tokio::test(start_paused = true)]
