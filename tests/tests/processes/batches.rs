@@ -74,6 +74,8 @@ async fn batch_extended_by_workers_fails_then_succeeds_after_retry() {
         .connect()
         .await
         .unwrap();
+    // The two loaders fill the quota.
+    cluster.muster("tenant set default --jobs-max 2").await.assert_success();
     let split = |payload: RawPayload, context: Context| async move {
         let once = Enqueue::new().idempotency_key(context.job_id().to_string());
         context
@@ -111,6 +113,10 @@ async fn batch_extended_by_workers_fails_then_succeeds_after_retry() {
         .await
         .json();
     assert_eq!(dead[0]["error"]["class"], "ChildRefused");
+    cluster
+        .muster("tenant set default --jobs-max none")
+        .await
+        .assert_success();
     assert_eq!(kinds(&cluster, "job list --origin callback").await, ["bad", "over"]);
 
     fixed.store(true, Ordering::SeqCst);

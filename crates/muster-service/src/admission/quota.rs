@@ -1,7 +1,7 @@
 //! Rejects jobs before they are proposed if this node's state shows that they exceed the tenant's quota or the
 //! available memory. `apply` performs the exact quota check.
 
-use muster_core::{Core, Lookup, Refusal, Timestamp};
+use muster_core::{Core, Lookup, Origin, Refusal, Timestamp};
 use muster_raft::MemoryUse;
 use tokio::time::Instant;
 
@@ -97,6 +97,11 @@ fn tenant_capacity_errors(
         let with_this = admitted_memory + needed(wanted);
         let fits = budget.map_or(Ok(()), |budget| core.admit_memory(budget, tenant, with_this));
         let admitted = fits.and_then(|()| {
+            // Only `apply` knows which bounds apply to the jobs that a running job adds.
+            if spec.origin == Origin::Parent {
+                return Ok(());
+            }
+
             quota.admit(&mut used, earlier, bytes, now).map_err(|excess| {
                 let tenant = spec.tenant.clone();
                 Refusal::QuotaExceeded { tenant, excess }
