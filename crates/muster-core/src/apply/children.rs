@@ -25,9 +25,10 @@ impl Core {
         reported: (LeaseId, u64),
     ) -> JobState {
         children.retain_mut(|child| self.adopt(number, child));
-        if let Some((at, refusal)) =
-            self.as_children_of(number, Claim::Wait, |core| core.first_refusal(&children, Some(number)))
-        {
+        self.update_reservation(number, &children);
+        if let Some((at, refusal)) = self.as_children_of(number, Claim::Progress, |core| {
+            core.first_refusal(&children, Some(number))
+        }) {
             let lacks_room = matches!(refusal, Refusal::MemoryFull(_));
             if lacks_room && self.jobs[number].spec.options.expires_in != 0 && self.has(Feature::Pacing) {
                 // The job started in time, so it must not expire while it waits for room.
@@ -44,18 +45,12 @@ impl Core {
         // Finish the parent first, because the children may need its quota or its unique key.
         let state = self.end_attempt(number, Ending::Succeeded(result), Some(reported));
         for child in children {
-            self.with_claim(Claim::Wait, |core| core.enqueue_admitted(child));
+            self.with_claim(Claim::Progress, |core| core.enqueue_admitted(child));
         }
         if multiplies {
             self.stop_if_overgrown(tenant, &parent);
         }
         state
-    }
-
-    /// Returns whether a job that is being admitted is part of its parent's success. Rejecting it would repeat the parent,
-    /// so it is accepted whenever it can wait on disk.
-    pub(crate) fn is_follow_up(&self, spec: &JobSpec) -> bool {
-        self.entry.claim == Claim::Wait && spec.origin == Origin::Parent && spec.parent_step().is_none()
     }
 
     /// Prepares `child` as the child of the running job at position `number`.
@@ -181,6 +176,50 @@ mod tests {
                 );
             }
         }
+    }
+
+    fn waiter(id: u128) -> JobSpec {
+        let mut spec = job(id);
+        spec.payload.data = vec![0; 10_000].into();
+        spec.extras.get_or_insert_default().wait = Some(Box::new(EventWait {
+            name: "paid".into(),
+            ..EventWait::default()
+        }));
+        spec
+    }
+
+    #[test]
+    fn report_that_can_never_fit_does_not_stop_its_kind_permanently() {
+        let mut bed = running(job(1));
+        (bed.memory_limit, bed.comparisons_left) = (bed.core.memory() + (256 << 10), 0);
+        bed.end(1, with_children((100..130).map(waiter).collect()));
+        bed.cancel(1);
+        bed.enqueue(job(2));
+        assert!(bed.started().is_empty());
+        assert!((0..1_000).any(|_| bed.tick() > 0 && bed.started() == [2]));
+    }
+
+    #[test]
+    fn parents_wait_until_there_is_memory_for_their_children() {
+        let mut bed = Harness::new();
+        (bed.memory_limit, bed.comparisons_left) = (bed.core.memory() + (256 << 10), 0);
+        (1..=40).for_each(|id| bed.enqueue(job(id)));
+        bed.open(1, 1);
+        let mut finished = 0;
+        while let [id] = bed.started()[..] {
+            assert_eq!(
+                bed.end(id, with_children(vec![waiter(100 + id)])),
+                ReportReply::Accepted(JobState::Succeeded)
+            );
+            finished += 1;
+            bed.report(1, Vec::new(), finished + 1);
+        }
+        assert!((10..40).contains(&finished), "{finished}");
+        assert_eq!(bed.core.paced_jobs(bed.row(40).tenant), 40 - finished);
+        bed.cancel(101);
+        bed.cancel(102);
+        bed.tick();
+        assert_eq!(bed.core.live().running, 1);
     }
 
     #[test]

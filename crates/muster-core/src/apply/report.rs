@@ -207,7 +207,10 @@ impl Core {
             retry_after,
         };
         let ending = match outcome {
-            AttemptOutcome::Succeeded { result } => Ending::Succeeded(result),
+            AttemptOutcome::Succeeded { result } => {
+                self.update_reservation(number, &[]);
+                Ending::Succeeded(result)
+            }
             AttemptOutcome::SucceededWith { result, children } => {
                 return self.succeed_with(number, result, children, reported);
             }
@@ -293,7 +296,7 @@ impl Core {
         if !state.is_terminal() {
             self.shrink_if_short(number);
         }
-        self.resume_starts(tenant);
+        self.resume_starts(self.tenants[tenant].gate);
         state
     }
 

@@ -32,9 +32,9 @@ pub(crate) enum Claim {
     New,
     /// Schedule runs, the children of steps, and the diagnostics of accepted jobs.
     Derived,
-    /// The waits and the follow-up jobs of running jobs.
+    /// The waits of running jobs, and the reservations for their follow-up jobs.
     Wait,
-    /// Results, and everything that lets a waiting job start.
+    /// Results, follow-up jobs, and everything that lets a waiting job start.
     Progress,
 }
 

@@ -11,7 +11,7 @@ use crate::cold::LOAD_BYTES_MAX;
 use crate::collections::refs::{JobRef, LaneRef, Position, TenantRef};
 use crate::core::Core;
 use crate::dispatch::Lane;
-use crate::jobs::job::{JobSpec, Origin};
+use crate::jobs::job::Origin;
 use crate::jobs::live::Job;
 use crate::level::Feature;
 use crate::memory::MemoryCause;
@@ -92,7 +92,7 @@ impl Core {
         }
     }
 
-    /// Returns true if the lane's next job must not start, after deferring that job or pausing its tenant's starts.
+    /// Returns true if the lane's next job must not start, after deferring that job or pausing further starts.
     #[inline]
     pub(crate) fn delay_start(&mut self, lane: LaneRef) -> bool {
         if !self.has(Feature::Pacing) {
@@ -100,10 +100,10 @@ impl Core {
         }
         let tenant = self.dispatch.lanes()[lane].tenant;
         if !self.may_run_more(tenant) || !self.may_run_more_pinned(tenant) {
-            self.pause_starts(tenant, RECHECK_AFTER);
+            self.pause_starts(tenant, None, RECHECK_AFTER);
             return true;
         }
-        !self.may_double_growth(tenant) && self.defer_for_backlog(tenant, lane)
+        self.pause_for_follow_ups(lane) || (!self.may_double_growth(tenant) && self.defer_for_backlog(tenant, lane))
     }
 
     /// Defers the lane's next job unless the backlog has space for it, and returns whether it must not start.
@@ -130,7 +130,7 @@ impl Core {
         if self.may_move_more() {
             self.move_counted(number, mark);
         } else {
-            self.pause_starts(tenant, 1);
+            self.pause_starts(tenant, None, 1);
         }
         true
     }
@@ -182,18 +182,6 @@ impl Core {
         self.tenants[tenant].row.finishing.push((self.jobs[job].spec.id, group));
         self.mark_tenant(tenant);
         true
-    }
-
-    /// Stops the kind of a finished job if its follow-up jobs have exhausted the backlog. Other kinds continue and make room.
-    pub(crate) fn stop_if_overgrown(&mut self, tenant: TenantRef, parent: &JobSpec) {
-        let is_exhausted = self.has(Feature::Pacing) && self.check_growth(tenant, Claim::Wait, 1).is_err();
-        let (kind, overgrown) = (digest(&parent.kind), &mut self.tenants[tenant].row.overgrown);
-        if is_exhausted != overgrown.contains(&kind) {
-            overgrown.retain(|other| *other != kind);
-            overgrown.truncate(FINISHING_MAX);
-            overgrown.extend(is_exhausted.then_some(kind));
-            self.mark_tenant(tenant);
-        }
     }
 
     /// Returns available deferred jobs to their own lanes while their tenants have room. Each log entry starts with a
@@ -278,7 +266,7 @@ impl Core {
         let Some(owner) = self.tenant_by_id(tenant) else {
             return 0;
         };
-        if self.are_starts_paused(TenantRef::of(tenant)) {
+        if self.is_paced(owner.gate) {
             return owner.live.available;
         }
         let number = TenantRef::of(tenant);
@@ -286,7 +274,12 @@ impl Core {
             .dispatch
             .deferred
             .range((number, LaneRef::FIRST)..=(number, LaneRef::LAST));
-        own.map(|(_, lane)| self.dispatch.lanes()[*lane].available() as u64)
+        let lanes = own.map(|(_, lane)| &self.dispatch.lanes()[*lane]);
+        let deferred = lanes.filter(|lane| !self.is_paced(owner.kinds[lane.kind].gate));
+        let paused = owner.reserving_kinds().filter(|(kind, _)| self.is_paced(kind.gate));
+        deferred
+            .map(|lane| lane.available() as u64)
+            .chain(paused.map(|(kind, _)| kind.available))
             .sum()
     }
 }

@@ -9,6 +9,7 @@ mod accounts;
 mod backlog;
 mod budget;
 mod deferral;
+mod follow_ups;
 mod job_size;
 mod pacing;
 

@@ -410,6 +410,8 @@ pub struct TenantRow {
     pub finishing: Vec<(JobId, u64)>,
     /// The hashes of the kinds whose follow-up jobs have exhausted the backlog. They do not start while it is exhausted.
     pub overgrown: Vec<u64>,
+    /// The kinds whose follow-up jobs stay in memory, each with the bytes that a job needs in order to start.
+    pub reservations: Vec<(Name, u64)>,
 }
 
 /// A tenant's fair-queueing state in one fleet: the workers that serve the same tenants, queues and kinds.

@@ -171,6 +171,7 @@ impl Tenant {
             purged_at: 0,
             finishing: Vec::new(),
             overgrown: Vec::new(),
+            reservations: Vec::new(),
         })
     }
 

@@ -296,6 +296,7 @@ fn tenant() -> TenantRow {
         purged_at: 1_700_000_000_900,
         finishing: Vec::new(),
         overgrown: Vec::new(),
+        reservations: Vec::new(),
     }
 }
 

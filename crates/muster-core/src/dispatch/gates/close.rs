@@ -95,26 +95,32 @@ impl Core {
         self.emit_limit_closed(number, until, true);
     }
 
-    /// Stops a tenant's jobs from starting for a while, or until one of its attempts ends. Workers can throttle only limit
-    /// keys, so this is the only reason why a tenant's limiter is throttled.
-    pub(crate) fn pause_starts(&mut self, tenant: TenantRef, duration: Millis) {
-        let (gate, until) = (
-            self.gate_number(LimitLevel::Tenant, tenant, &"".into()),
-            self.meta.now.saturating_add(duration),
-        );
+    /// Stops a tenant's jobs, or those of one kind, from starting for a while or until `resume_starts`. Workers can
+    /// throttle only limit keys, so this is the only reason why such a limiter is throttled.
+    pub(crate) fn pause_starts(&mut self, tenant: TenantRef, kind: Option<&Name>, duration: Millis) {
+        let gate = match kind {
+            Some(kind) => self.gate_number(LimitLevel::Kind, tenant, kind),
+            None => self.gate_number(LimitLevel::Tenant, tenant, &"".into()),
+        };
+        let until = self.meta.now.saturating_add(duration);
         self.effects
             .note(Effect::Throttled, self.dispatch.gates[gate].digest, until);
         self.change_gate(gate, |gate| gate.throttled_until = until);
     }
 
-    pub(crate) fn are_starts_paused(&self, tenant: TenantRef) -> bool {
-        self.tenants[tenant]
-            .gate
-            .is_some_and(|gate| self.dispatch.gates[gate].throttled_until != 0)
+    /// Returns whether `pause_starts` has closed the limiter of a tenant or kind.
+    pub(crate) fn is_paced(&self, gate: Option<GateRef>) -> bool {
+        gate.is_some_and(|gate| self.dispatch.gates[gate].throttled_until != 0)
     }
 
-    pub(crate) fn resume_starts(&mut self, tenant: TenantRef) {
-        if let Some(gate) = self.tenants[tenant].gate.filter(|_| self.are_starts_paused(tenant)) {
+    pub(crate) fn are_starts_paused(&self, lane: LaneRef) -> bool {
+        let lane = &self.dispatch.lanes[lane];
+        let tenant = &self.tenants[lane.tenant];
+        self.is_paced(tenant.gate) || self.is_paced(tenant.kinds[lane.kind].gate)
+    }
+
+    pub(crate) fn resume_starts(&mut self, gate: Option<GateRef>) {
+        if let Some(gate) = gate.filter(|_| self.is_paced(gate)) {
             self.change_gate(gate, |gate| gate.throttled_until = 0);
         }
     }

@@ -113,7 +113,7 @@ impl Core {
             reasons.push(WaitReason::NoWorker);
         }
         let may_start = job.state == JobState::Available;
-        let is_paused = self.are_starts_paused(self.tenant_of_job(number));
+        let is_paused = self.are_starts_paused(job.lane);
         let shortage = job.shortage().or(is_paused.then_some(Shortage::Memory));
         reasons.extend(shortage.filter(|_| may_start).map(WaitReason::Shortage));
         let mut refusing = self.refusing_gates(job);

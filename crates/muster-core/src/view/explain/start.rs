@@ -32,10 +32,7 @@ impl Core {
     pub(super) fn expected_start(&self, number: JobRef, workers: &WorkerMatch) -> Option<Timestamp> {
         let job = &self.jobs[number];
         let (due, mut at) = match job.state {
-            _ if job.awaits_event()
-                || job.shortage().is_some()
-                || self.are_starts_paused(self.tenant_of_job(number)) =>
-            {
+            _ if job.awaits_event() || job.shortage().is_some() || self.are_starts_paused(job.lane) => {
                 return None;
             }
             JobState::Available => (true, self.meta.now),

@@ -5,9 +5,9 @@ use muster_core::*;
 
 use crate::plain::plain_job;
 
-/// Each kind other than `plain` and `follow` stores a step, waits as its name specifies, and stores another step.
+/// Each kind other than `plain`, `follow` and `subscribe` stores a step, waits as its name specifies, and stores another step.
 /// The kind `stages` sleeps between four steps, and `recursive` does so too, but its last wait is for a child of its own kind.
-pub(super) const KINDS: [&str; 9] = [
+pub(super) const KINDS: [&str; 10] = [
     "recursive",
     "stages",
     "plain",
@@ -17,6 +17,7 @@ pub(super) const KINDS: [&str; 9] = [
     "signal",
     "child",
     "grandchild",
+    "subscribe",
 ];
 
 pub(super) enum Action {
@@ -61,6 +62,18 @@ pub(super) fn next_action(run: &Assignment, steps: &[Step], id: JobId) -> Action
             return Action::End(AttemptOutcome::SucceededWith {
                 result: Bytes::new(),
                 children: vec![child(id, "plain"), second],
+            });
+        }
+        "subscribe" => {
+            let mut waiter = plain_job(id);
+            waiter.payload.data = vec![0; 1_000].into();
+            waiter.extras.get_or_insert_default().wait = Some(Box::new(EventWait {
+                name: "paid".into(),
+                ..EventWait::default()
+            }));
+            return Action::End(AttemptOutcome::SucceededWith {
+                result: Bytes::new(),
+                children: vec![waiter],
             });
         }
         "recursive" if run.spec.parent().is_none() && steps.len() == 5 => {
