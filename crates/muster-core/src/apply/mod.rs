@@ -33,6 +33,7 @@ pub(crate) use tick::TIMERS_MAX;
 use crate::collections::refs::TenantRef;
 use crate::core::{Core, Entry};
 use crate::history::SetHistory;
+use crate::jobs::job::JobSpec;
 use crate::jobs::prefetch::PREFETCH_GROUP;
 use crate::protocol::command::{Command, CommandBatch};
 use crate::protocol::hash::Effect;
@@ -115,6 +116,10 @@ impl Core {
         let reply = match command {
             Command::Bootstrap { cluster, history } => self.bootstrap(cluster, history.map(|set| *set)),
             Command::Enqueue(spec) => self.enqueue(*spec).map(Reply::Enqueued),
+            Command::EnqueueMany { jobs, all_or_nothing } if jobs.first().is_some_and(JobSpec::extends_batch) => {
+                let claim = self.claim_of_extension(&jobs[0]);
+                Ok(self.with_claim(claim, |core| core.enqueue_many(jobs, all_or_nothing)))
+            }
             Command::EnqueueMany { jobs, all_or_nothing } => Ok(self.enqueue_many(jobs, all_or_nothing)),
             Command::Cancel { tenant, job } => self.cancel(&tenant, job, None).map(Reply::Cancelled),
             Command::Redrive { from, spec, by } => self.redrive(from, *spec, by).map(Reply::Enqueued),

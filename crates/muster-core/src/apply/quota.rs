@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use crate::batch::Entrance;
 use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::{JobSpec, Origin};
@@ -82,10 +81,7 @@ impl Core {
             return None;
         }
         let is_derived = self.entry.claim != Claim::New && matches!(spec.origin, Origin::Parent | Origin::Event);
-        let extends_batch = spec
-            .batch()
-            .is_some_and(|place| matches!(place.entrance, Entrance::Attempt(_)));
-        if (is_derived && spec.parent_step().is_some()) || (extends_batch && self.has(Feature::Pacing)) {
+        if is_derived && (spec.parent_step().is_some() || spec.extends_batch()) {
             return Some(Quota {
                 enqueue_rate: quota.enqueue_rate,
                 ..Quota::default()

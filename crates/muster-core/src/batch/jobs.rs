@@ -10,6 +10,12 @@ use crate::protocol::ids::{JobId, TenantId};
 use crate::protocol::reply::Refusal;
 
 impl JobSpec {
+    /// Returns whether a running job is adding this job to its own batch.
+    pub fn extends_batch(&self) -> bool {
+        self.batch()
+            .is_some_and(|place| matches!(place.entrance, Entrance::Attempt(_)))
+    }
+
     /// Returns whether the job belongs to this batch or to a batch nested in it.
     pub fn is_in_batch(&self, id: JobId) -> bool {
         self.batch()

@@ -234,8 +234,9 @@ fn cancel_takes_1000_jobs_per_entry_and_spares_others() {
 }
 
 #[test]
-fn loader_extends_its_batch_on_a_full_quota() {
+fn loader_extends_its_batch_on_a_full_quota_backlog_and_memory() {
     let mut bed = running(1);
+    (bed.backlog_limit, bed.memory_limit) = (bed.core.backlog_bytes() * 5 / 4, 100);
     bed.jobs_max(1);
     let (loader, mut added) = (bed.row(1), job(2));
     added.put_in_batch(
@@ -243,7 +244,11 @@ fn loader_extends_its_batch_on_a_full_quota() {
         Entrance::Attempt(loader.lease.unwrap().id),
     );
     added.extras.get_or_insert_default().parent = Some(JobId(1));
-    bed.enqueue(added);
+    added.origin = Origin::Parent;
+    bed.one(Command::EnqueueMany {
+        jobs: vec![added],
+        all_or_nothing: true,
+    });
     assert_eq!(bed.core.live().total(), 2);
 }
 

@@ -11,7 +11,7 @@ use crate::cold::LOAD_BYTES_MAX;
 use crate::collections::refs::{JobRef, LaneRef, Position, TenantRef};
 use crate::core::Core;
 use crate::dispatch::Lane;
-use crate::jobs::job::Origin;
+use crate::jobs::job::{JobSpec, Origin};
 use crate::jobs::live::Job;
 use crate::level::Feature;
 use crate::memory::MemoryCause;
@@ -145,6 +145,18 @@ impl Core {
         self.ancestors(number, |_, _| true)
             .iter()
             .any(|job| finishing.iter().any(|(id, _)| *id == self.jobs[*job].spec.id))
+    }
+
+    /// Returns the claim of a job that a running job adds to its batch. The waiting loaders may be what fills the backlog.
+    pub(crate) fn claim_of_extension(&mut self, added: &JobSpec) -> Claim {
+        match added.parent().and_then(|loader| self.resident_number(loader)) {
+            Some(loader)
+                if self.jobs[loader].run.is_some() && self.is_finishing(self.tenant_of_job(loader), loader) =>
+            {
+                Claim::Wait
+            }
+            _ => Claim::Derived,
+        }
     }
 
     /// Returns whether the backlog has space for an attempt of the lane's next job.

@@ -34,6 +34,7 @@ impl Api {
     }
 
     fn check_budget(&self, owner: &TenantView, jobs: &[JobSpec], backlog_limit: u64) -> Result<(), Error> {
+        self.require_writable()?;
         let limit = self.raft().memory().limit;
         let admitted = self.raft().read(|core| {
             let wanted = jobs.iter().map(|spec| core.memory_needed(owner.id, spec)).sum();

@@ -1,7 +1,7 @@
 //! Rejects jobs before they are proposed if this node's state shows that they exceed the tenant's quota or the
 //! available memory. `apply` performs the exact quota check.
 
-use muster_core::{Core, Lookup, Origin, Refusal, Timestamp};
+use muster_core::{Core, Feature, Lookup, Refusal, Timestamp};
 use muster_raft::MemoryUse;
 use tokio::time::Instant;
 
@@ -19,6 +19,11 @@ impl Api {
         deadline: Instant,
         outcomes: &mut [Option<Outcome>],
     ) -> Pending {
+        // Only `apply` knows by how much accepted work may exceed a limit. A read-only copy rejects every proposal.
+        let extends_batch = pending.wanted.first().is_some_and(|job| job.spec.extends_batch());
+        if (extends_batch && self.has(Feature::Pacing)) || self.raft().is_read_only() {
+            return pending;
+        }
         // Use the node's clock, because the state machine's time advances only with log entries, and there may be none
         // while this check rejects every job.
         let now = self.raft().clock();
@@ -97,11 +102,6 @@ fn tenant_capacity_errors(
         let with_this = admitted_memory + needed(wanted);
         let fits = budget.map_or(Ok(()), |budget| core.admit_memory(budget, tenant, with_this));
         let admitted = fits.and_then(|()| {
-            // Only `apply` knows which bounds apply to the jobs that a running job adds.
-            if spec.origin == Origin::Parent {
-                return Ok(());
-            }
-
             quota.admit(&mut used, earlier, bytes, now).map_err(|excess| {
                 let tenant = spec.tenant.clone();
                 Refusal::QuotaExceeded { tenant, excess }
