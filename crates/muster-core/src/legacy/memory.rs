@@ -12,6 +12,7 @@ use crate::protocol::ids::{JobId, TenantId};
 use crate::protocol::query::LiveCounts;
 use crate::protocol::reply::Refusal;
 use crate::step::Step;
+use crate::tenants::quota::QuotaBound;
 
 /// The reserve is the last `1 / RESERVE` of the memory. A tenant beyond its share cannot fill it with its reports.
 const RESERVE: u64 = 10;
@@ -234,4 +235,9 @@ fn memory_full(child: &JobRow) -> JobError {
         message: message.into(),
         details: "".into(),
     }
+}
+
+/// Returns whether a step's child was rejected by `jobs_max` or `bytes_max`, but would fit into an unused quota.
+pub(crate) fn is_full_quota(refusal: &Refusal) -> bool {
+    matches!(refusal, Refusal::QuotaExceeded { excess, .. } if excess.bound != QuotaBound::EnqueueRate && excess.retry_after != 0)
 }

@@ -8,4 +8,4 @@ mod memory;
 mod memory_tests;
 mod timers;
 
-pub(crate) use memory::{BYTES_BEYOND_SHARE, Growth};
+pub(crate) use memory::{BYTES_BEYOND_SHARE, Growth, is_full_quota};

@@ -10,12 +10,12 @@ use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobRow, JobSpec, JobState, OrderingKey, OrderingPolicy};
 use crate::jobs::order::NO_ORDER;
+use crate::legacy;
 use crate::level::Feature;
 use crate::memory::Claim;
 use crate::protocol::ids::{JobId, Name};
 use crate::protocol::reply::Refusal;
 use crate::ranges::{CHILD_DEPTH_MAX, STEPS_BYTES_MAX};
-use crate::tenants::quota::QuotaBound;
 use crate::unique::OnConflict;
 
 /// The number of jobs and steps after which one log entry stops cancelling the jobs whose parents have finished.
@@ -104,7 +104,9 @@ impl Core {
         };
         match refusal {
             None => Ok(()),
-            Some((_, refusal)) if children.len() == 1 && self.may_exceed_quota(parent, &children[0], &refusal) => {
+            Some((_, refusal))
+                if children.len() == 1 && self.may_start_single_child(parent, &children[0], &refusal) =>
+            {
                 self.check_enqueue_rate(self.tenant_of_job(parent))
             }
             Some((_, refusal)) => Err(refusal),
@@ -158,13 +160,12 @@ impl Core {
         Ok(())
     }
 
-    /// Returns whether a job may start a child although the tenant's quota or share of memory is full. Otherwise, parents
-    /// that fill the quota would all wait for children that can never be accepted.
-    fn may_exceed_quota(&mut self, parent: JobRef, child: &JobSpec, refusal: &Refusal) -> bool {
+    /// Returns whether a job may start a child although its tenant has used its share. Otherwise, parents that fill
+    /// the share would all wait for children that can never be accepted.
+    fn may_start_single_child(&mut self, parent: JobRef, child: &JobSpec, refusal: &Refusal) -> bool {
         let is_full = match refusal {
-            Refusal::QuotaExceeded { excess, .. } => excess.bound != QuotaBound::EnqueueRate && excess.retry_after != 0,
             Refusal::MemoryFull(_) | Refusal::BacklogFull(_) => self.has_room_for_one_child(parent, child),
-            _ => false,
+            _ => legacy::is_full_quota(refusal),
         };
         is_full && self.ancestors(parent, |_, _| true).len() <= CHILD_DEPTH_MAX && !self.is_fanning_out(parent, child)
     }
