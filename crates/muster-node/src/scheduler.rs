@@ -21,6 +21,7 @@ use crate::context::Context;
 use crate::metrics;
 use crate::roster::{ReplicatedSession, Roster};
 use crate::schedules::{self, next_wake};
+use crate::session::silence_max;
 use crate::task::OwnedTask;
 
 /// The longest that the leader's scheduler sleeps, so that it notices a forward jump of the wall clock.
@@ -380,8 +381,7 @@ fn known_sessions(core: &muster_core::Core) -> Vec<ReplicatedSession> {
     core.attached_sessions()
         .map(|row| ReplicatedSession {
             session: row.spec.session,
-            // A worker counts its TTL from the node's last frame, which can be a third of the TTL after the last renewal.
-            ttl: row.spec.ttl + if row.resumable { row.spec.ttl / 3 } else { 0 },
+            ttl: silence_max(Duration::from_millis(row.spec.ttl), row.resumable).as_millis() as u64,
             vouched_at: row.vouched_at.max(row.opened_at),
         })
         .collect()

@@ -28,4 +28,5 @@ pub(crate) use outages::Outages;
 pub(crate) use outbox::Delivery;
 pub(crate) use payloads::with_payload;
 pub(crate) use reconcile::reconcile;
+pub(crate) use reconnect::silence_max;
 pub(crate) use shared::SharedSession;

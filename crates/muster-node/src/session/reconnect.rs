@@ -67,6 +67,12 @@ impl Reconnect {
     }
 }
 
+/// Returns how long a session survives without a sign of life. A worker that can resume counts its TTL from the node's
+/// last frame, which can be a third of the TTL after the last heartbeat or renewal, and it must stop first.
+pub(crate) fn silence_max(ttl: Duration, is_resumable: bool) -> Duration {
+    if is_resumable { ttl + ttl / 3 } else { ttl }
+}
+
 /// Keeps a session alive for `grace`, not counting the time in which this node is paused or has no leader.
 pub(super) async fn wait_for_worker(context: &Context, link: &SharedSession, mut grace: Duration) {
     link.end_output();

@@ -19,6 +19,7 @@ use super::actor::SessionMsg;
 use super::inbox::{Inbox, NextProposal};
 use super::outbox::{Delivery, Held, Outbox};
 use super::payloads::{PayloadSource, load, payload_fault_report};
+use super::reconnect::silence_max;
 use super::size::too_large;
 use super::types::{ReportAck, SessionEnd, SessionInput, SessionOutput, Stop, StopReason};
 use crate::mailbox::Mailbox;
@@ -474,12 +475,14 @@ impl SharedSession {
         now.saturating_duration_since(self.created_at).as_millis() as u64
     }
 
-    /// Returns the time at which the worker will have been silent for its TTL.
+    /// Returns the time at which the worker will have been silent for too long.
     pub(crate) fn silent_at(&self) -> Instant {
         if self.waiting.load(Ordering::Acquire) > 0 {
             self.touch();
         }
-        self.created_at + Duration::from_millis(self.last_seen.load(Ordering::Acquire)) + self.ttl
+        self.created_at
+            + Duration::from_millis(self.last_seen.load(Ordering::Acquire))
+            + silence_max(self.ttl, self.reconnect_grace.is_some())
     }
 
     /// Returns when the session should next be renewed with the leader.

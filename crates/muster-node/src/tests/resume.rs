@@ -142,3 +142,10 @@ async fn empty_frames_are_sent_only_while_the_leader_renews_the_session() {
     worker.fake.renewals_fail.store(true, Ordering::SeqCst);
     assert!(timeout(Duration::from_secs(5), session.next()).await.is_err());
 }
+
+#[tokio::test(start_paused = true)]
+async fn silent_worker_keeps_its_leases_until_it_must_have_stopped() {
+    let (worker, _silent) = Worker::start(LEVEL_MAX).await;
+    let (waited, crashes) = worker.loss().await;
+    assert_eq!((waited.as_secs(), crashes), (13, 1));
+}

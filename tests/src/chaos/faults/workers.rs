@@ -12,7 +12,7 @@ use crate::chaos::work::{Instruction, TTL};
 pub(in crate::chaos) async fn inject(injector: &Injector, fault: Fault, rng: &mut StdRng) -> Effect {
     let workers = &injector.workers;
     let order = match fault {
-        Fault::WorkerHang => Instruction::Hang(TTL + Duration::from_millis(rng.random_range(500..5_000))),
+        Fault::WorkerHang => Instruction::Hang(TTL * 4 / 3 + Duration::from_millis(rng.random_range(500..5_000))),
         Fault::DoubleReport => Instruction::Repeat,
         Fault::LateReport => Instruction::Delay,
         Fault::WorkerDrop => Instruction::Die,
