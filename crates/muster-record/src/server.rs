@@ -397,6 +397,11 @@ pub enum Effect {
         /// The new session.
         session: Id,
     },
+    /// A session has lost its stream, and keeps its leases until its worker resumes or is lost.
+    SessionReleased {
+        /// The id of the session.
+        session: Id,
+    },
     /// An operator drained a worker.
     WorkerDrained {
         /// The worker's session.

@@ -135,6 +135,9 @@ impl Core {
             .run
             .as_ref()
             .is_some_and(|run| run.until != 0 && run.until <= now && (run.deadline == 0 || run.until < run.deadline));
+        if silent && !cancelled && self.is_reconnecting(number) {
+            return self.await_heartbeat(number);
+        }
         if let Some(run) = &job.run {
             let (session, lease) = (run.holder, run.lease);
             self.entry.events.push(Event::LeaseRevoked {

@@ -8,13 +8,16 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::apply::End;
-use crate::collections::refs::SessionRef;
+use crate::collections::refs::{JobRef, SessionRef};
 use crate::core::Core;
 use crate::level::Feature;
 use crate::protocol::command::SessionSpec;
 use crate::protocol::hash::Effect;
-use crate::protocol::ids::{LeaseId, LogIndex, SessionId};
+use crate::protocol::ids::{LeaseId, LogIndex, Millis, SessionId};
 use crate::protocol::reply::{Event, Refusal, Reply};
+
+/// The time that a worker has, after it has resumed, to send the heartbeats that its handlers made in the meantime.
+const HEARTBEAT_GRACE: Millis = 2_000;
 
 /// The notifications that a worker may have missed before it resumed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +50,7 @@ impl Core {
             for (lease, job) in self.leases_of(previous) {
                 if listed.contains(&lease) {
                     self.move_lease(job, number);
+                    self.await_heartbeat(job);
                     self.effects.note(Effect::LeaseHeld, lease.fence(), id.0 as u64);
                     let job = self.jobs[job].spec.id;
                     self.entry.events.push(Event::LeaseMoved {
@@ -92,6 +96,22 @@ impl Core {
             lost: listed.into_iter().collect(),
             cancelled,
             drained: self.sessions[number].row.drained,
+        }
+    }
+
+    /// Returns whether a running job's worker has no stream on which it could send a heartbeat.
+    pub(crate) fn is_reconnecting(&self, job: JobRef) -> bool {
+        let run = self.jobs[job].run.as_ref();
+        run.is_some_and(|run| self.sessions[run.session].row.released.is_some())
+    }
+
+    /// Postpones a heartbeat timeout that is about to expire. Restarting it instead would hide a handler that hangs
+    /// behind a proxy that ends its stream regularly.
+    pub(crate) fn await_heartbeat(&mut self, job: JobRef) {
+        let earliest = self.meta.now + HEARTBEAT_GRACE;
+        let row = self.long.leases.get(&self.jobs[job].spec.id);
+        if let Some(row) = row.filter(|row| (1..earliest).contains(&row.until)) {
+            self.arm_lease(job, row.silence, earliest);
         }
     }
 

@@ -107,3 +107,17 @@ fn resumption_waits_for_its_feature_level() {
         [false, true]
     );
 }
+
+#[test]
+fn heartbeat_timeout_waits_for_a_reconnection() {
+    let (mut bed, mut spec) = (Harness::new(), job(1));
+    spec.extras.get_or_insert_default().heartbeat_timeout = 3_000;
+    bed.open(1, 1);
+    bed.enqueue(spec);
+    let (lease, session) = (bed.row(1).lease.unwrap().id, SessionId(1));
+    bed.one(LeaseCommand::Release { session, received: 0 }.into());
+    assert_eq!(bed.tick(), 3_000);
+    bed.now += 1_999;
+    assert_eq!(resume(&mut bed, hello(2, 0), &[lease]), Ok(Resumed::default()));
+    assert_eq!((bed.tick(), bed.row(1).crashes), (2_000, 1));
+}

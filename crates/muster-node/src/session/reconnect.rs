@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use muster_core::{JobId, LeaseId, Resumed, SessionId};
+use muster_core::{JobId, LeaseCommand, LeaseId, Resumed, SessionId};
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
@@ -12,6 +12,7 @@ use super::outbox::Delivery;
 use super::shared::SharedSession;
 use super::types::{Stop, StopReason};
 use crate::context::Context;
+use crate::propose::propose_with_retries;
 
 /// How often a grace period checks whether the cluster has a leader.
 const GRACE_STEP: Duration = Duration::from_millis(250);
@@ -73,9 +74,18 @@ pub(crate) fn silence_max(ttl: Duration, is_resumable: bool) -> Duration {
     if is_resumable { ttl + ttl / 3 } else { ttl }
 }
 
-/// Keeps a session alive for `grace`, not counting the time in which this node is paused or has no leader.
-pub(super) async fn wait_for_worker(context: &Context, link: &SharedSession, mut grace: Duration) {
+/// Records that a session has lost its stream, and gives its worker the grace period to resume.
+pub(super) async fn wait_for_worker(context: &Context, link: &SharedSession, grace: Duration) {
     link.end_output();
+    if !grace.is_zero() {
+        let (session, received) = (link.id, link.departure().delivered);
+        let release = propose_with_retries(context, LeaseCommand::Release { session, received }.into(), None);
+        tokio::join!(release, keep_alive(context, link, grace));
+    }
+}
+
+/// Keeps a session alive for `grace`, not counting the time in which this node is paused or has no leader.
+async fn keep_alive(context: &Context, link: &SharedSession, mut grace: Duration) {
     let mut checked_at = Instant::now();
     while !grace.is_zero() {
         link.touch();

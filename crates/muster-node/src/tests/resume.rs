@@ -71,8 +71,8 @@ async fn gap_assigns_no_jobs_and_loses_no_cancellation() {
     let (mut worker, session) = Worker::start(LEVEL_MAX).await;
     drop(session);
     let fake = Arc::clone(&worker.fake);
-    eventually("the session is quiet", || {
-        fake.with(|core| core.sessions()[0].row.quiet)
+    eventually("the session is released", || {
+        fake.with(|core| core.sessions()[0].row.released.is_some())
     })
     .await;
     let other = fake.enqueue(spec(2, "work"));

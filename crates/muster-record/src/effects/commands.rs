@@ -224,9 +224,10 @@ fn lease_effects(effects: &mut Vec<Effect>, command: &LeaseCommand, reply: &Repl
                 fences: leases.iter().map(|lease| lease.fence()).collect(),
             });
         }
-        (&LeaseCommand::Release { session, .. }, Reply::Done) => effects.push(Effect::SessionQuiet {
-            session: session.into(),
-        }),
+        (&LeaseCommand::Release { session, .. }, Reply::Done) => {
+            let session = session.into();
+            effects.extend([Effect::SessionQuiet { session }, Effect::SessionReleased { session }]);
+        }
         _ => {}
     }
 }

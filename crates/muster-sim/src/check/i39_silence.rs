@@ -12,17 +12,22 @@ use crate::history::{Effect, Id, ReportVerdict};
 /// The heartbeat timeout of a lease that requires no heartbeats.
 const NO_TIMEOUT: u64 = u64::MAX;
 
+/// The least time for a heartbeat after a reconnection.
+const AFTER_RESUMPTION: u64 = 2_000;
+
 struct Lease {
     /// The worker session that holds the lease, or `None` once the lease has been detached from it, as a polling
     /// worker's lease is.
     session: Option<Id>,
     timeout: u64,
     last_heartbeat: u64,
+    /// The time until which a reconnection postpones the timeout.
+    postponed_to: u64,
 }
 
 impl Lease {
     fn expires_at(&self) -> u64 {
-        self.last_heartbeat.saturating_add(self.timeout)
+        self.last_heartbeat.saturating_add(self.timeout).max(self.postponed_to)
     }
 }
 
@@ -48,15 +53,23 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                         session: Some(*session),
                         timeout: timeouts.get(job).copied().unwrap_or(NO_TIMEOUT),
                         last_heartbeat: entry.now,
+                        postponed_to: 0,
                     };
                     leases.insert(*job, lease);
                 }
                 Effect::LeaseMoved { job, session, .. } => {
-                    leases.entry(*job).and_modify(|lease| lease.session = Some(*session));
+                    leases.entry(*job).and_modify(|lease| {
+                        (lease.session, lease.postponed_to) = (Some(*session), entry.now + AFTER_RESUMPTION);
+                    });
+                }
+                Effect::SessionReleased { session } => {
+                    for lease in leases.values_mut().filter(|lease| lease.session == Some(*session)) {
+                        lease.postponed_to = u64::MAX;
+                    }
                 }
                 Effect::Detached { session, lease_for } => {
                     for lease in leases.values_mut().filter(|lease| lease.session == Some(*session)) {
-                        (lease.session, lease.last_heartbeat) = (None, entry.now);
+                        (lease.session, lease.last_heartbeat, lease.postponed_to) = (None, entry.now, 0);
                         if *lease_for > 0 {
                             lease.timeout = lease.timeout.min(*lease_for);
                         }
@@ -140,6 +153,12 @@ mod tests {
             super::check,
             &[
                 &|history| runs(history, [(999, SILENT)]),
+                &|history| {
+                    runs(
+                        history,
+                        [(1, Effect::SessionReleased { session: SESSION }), (1_000, SILENT)],
+                    );
+                },
                 &|history| runs(history, [(1, beat.clone()), (1_000, SILENT)]),
                 &|history| runs(history, [(1_000, counted(0)), (2_000, counted(0))]),
                 &|history| runs(history, [(1_000, counted(0)), (2_000, done.clone())]),

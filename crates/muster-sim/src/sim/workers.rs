@@ -682,6 +682,12 @@ impl World<'_> {
                 3_000,
                 SimEvent::Deliver(gateway, vec![(Command::CloseSession { session }, Origin::Internal)]),
             );
+        } else if resumes(number) {
+            self.propose(
+                gateway,
+                LeaseCommand::Release { session, received: 0 }.into(),
+                Origin::Internal,
+            );
         }
         self.disconnect(number);
         true
