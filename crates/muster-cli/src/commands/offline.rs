@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use muster_object_storage::{BackupPhase, Error, Location, ProgressSink, Trust, VerifyKey, Writer, silent};
+use muster_object_storage::{
+    BackupPhase, Error, Location, ProgressSink, Trust, VerifyKey, Writer, is_read_only, silent,
+};
 use muster_server::ServerConfig;
 
 use crate::commands::Run;
@@ -110,6 +112,13 @@ impl Source {
         backup: Option<&str>,
         purpose: Purpose,
     ) -> Result<u128, Error> {
+        if purpose == Purpose::Prune && self.from_cluster.is_none() && self.is_read_only_copy() {
+            return Err(Error::Invalid(format!(
+                "{} describes a read-only copy, which has no backups of its own; to prune those of another cluster, \
+                 pass --from-cluster",
+                self.config.config.display()
+            )));
+        }
         let found = location.clusters().await?;
         if self.from_cluster.is_some() || found.len() < 2 {
             return Ok(location.find(self.from_cluster).await?.cluster());
@@ -141,6 +150,13 @@ impl Source {
             found.len()
         ));
         Ok(cluster)
+    }
+
+    /// Returns whether a configured data directory on this machine belongs to a read-only copy.
+    fn is_read_only_copy(&self) -> bool {
+        let configured = ServerConfig::load(&self.config.config).ok();
+        let mut nodes = configured.iter().flat_map(|config| &config.nodes);
+        nodes.any(|node| muster_store::offline::cluster_of(&node.data).is_some_and(is_read_only))
     }
 
     /// Returns the id of the cluster that responds at `--address` or at the configured addresses.

@@ -114,6 +114,9 @@ async fn read_only_copy_serves_reads_and_has_no_effects() {
         assert_eq!(copy.terminate(id).await, Some(0));
     }
     let file = text(copy.config_file(1));
+    muster(&["backup", "prune", "--config", &file], &[])
+        .await
+        .assert_failure(&["read-only copy", "--from-cluster"]);
     let recover = ["cluster", "recover", "--config", &file, "--node", "1", "--lost", "2,3"];
     muster(&recover, &[]).await.assert_success();
     copy.start_node(1);
