@@ -1,6 +1,6 @@
 //! Tracks how long a session's leases remain valid.
 //!
-//! The cluster reassigns a session's jobs once it has received nothing from the session for its TTL. The worker must
+//! The cluster can reassign a session's jobs once it has received nothing from the session for its TTL. The worker must
 //! stop those jobs by then, even if its connection appears to be open. It therefore measures the TTL from the node's
 //! last message, and probes the node when the stream has been idle for a while.
 

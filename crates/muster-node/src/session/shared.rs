@@ -66,6 +66,8 @@ pub(crate) struct SharedSession {
     /// session's last renewal with the leader.
     last_seen: AtomicU64,
     last_renewed: AtomicU64,
+    /// True if the worker has not been notified of the last renewal.
+    unannounced: AtomicBool,
     /// True once the session has been committed to the log.
     open: AtomicBool,
     /// The deadline for the worker to move to another node, which is set when this node is drained.
@@ -96,6 +98,7 @@ impl SharedSession {
             created_at: Instant::now(),
             last_seen: AtomicU64::new(0),
             last_renewed: AtomicU64::new(0),
+            unannounced: AtomicBool::new(false),
             open: AtomicBool::new(false),
             leave_by: Mutex::new(None),
             abandoned: Mutex::default(),
@@ -116,6 +119,7 @@ impl SharedSession {
     /// session is closing or closed.
     pub(crate) async fn send(&self, mut input: SessionInput) -> bool {
         self.touch();
+        self.announce_renewal();
         self.find_jobs(&mut input.reports);
         while input.reports.len() > self.reports_max {
             let rest = input.reports.split_off(self.reports_max);
@@ -480,9 +484,11 @@ impl SharedSession {
         if self.waiting.load(Ordering::Acquire) > 0 {
             self.touch();
         }
-        self.created_at
-            + Duration::from_millis(self.last_seen.load(Ordering::Acquire))
-            + silence_max(self.ttl, self.reconnect_grace.is_some())
+        self.created_at + Duration::from_millis(self.last_seen.load(Ordering::Acquire)) + self.silence_max()
+    }
+
+    pub(crate) fn silence_max(&self) -> Duration {
+        silence_max(self.ttl, self.reconnect_grace.is_some())
     }
 
     /// Returns when the session should next be renewed with the leader.
@@ -494,8 +500,18 @@ impl SharedSession {
 
     pub(crate) fn vouched(&self, now: Instant) {
         self.last_renewed.store(self.age(now), Ordering::Release);
-        self.outbox.lock().notify_renewed();
-        self.ready.notify_one();
+        self.unannounced.store(true, Ordering::SeqCst);
+        // A worker whose heartbeats no longer arrive must notice that, so the announcement waits for the next one.
+        if self.silent_at() >= now + self.ttl || self.reconnect_grace.is_none() {
+            self.announce_renewal();
+        }
+    }
+
+    fn announce_renewal(&self) {
+        if self.unannounced.swap(false, Ordering::SeqCst) {
+            self.outbox.lock().notify_renewed();
+            self.ready.notify_one();
+        }
     }
 
     pub(crate) fn announce_renewals(&self) {

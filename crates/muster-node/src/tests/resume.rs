@@ -135,9 +135,14 @@ async fn repeated_hello_does_not_replace_its_session() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn empty_frames_are_sent_only_while_the_leader_renews_the_session() {
+async fn empty_frames_need_both_heartbeats_and_renewals() {
     let (worker, mut session) = Worker::start(LEVEL_MAX).await;
     session.announce_renewals();
+    assert!(timeout(Duration::from_secs(1), session.next()).await.is_err());
+    session.send(SessionInput::default()).await.unwrap();
+    assert!(output(&mut session).await.is_empty());
+    assert!(timeout(Duration::from_secs(5), session.next()).await.is_err());
+    session.send(SessionInput::default()).await.unwrap();
     assert!(output(&mut session).await.is_empty());
     worker.fake.renewals_fail.store(true, Ordering::SeqCst);
     assert!(timeout(Duration::from_secs(5), session.next()).await.is_err());
