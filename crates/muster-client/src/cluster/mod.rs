@@ -89,8 +89,8 @@ pub struct ClusterDetails {
 pub struct JobsMemory {
     /// Approximate number of bytes that live jobs use.
     pub used_bytes: u64,
-    /// Maximum number of bytes that live jobs may use, or 0 if unlimited. Near the limit, new jobs from the heaviest
-    /// tenants are rejected with `MEMORY_FULL`. At the limit, all new jobs are rejected.
+    /// Maximum number of bytes that live jobs may use, or 0 if unlimited. A tenant may use 80% of the space that the
+    /// other tenants leave, and its further jobs are rejected with `MEMORY_FULL`.
     pub limit_bytes: u64,
 }
 

@@ -760,7 +760,6 @@ async fn blocking_handlers_run_on_threads_and_panics_are_failures() {
     let running = Running::start(worker(&[&node]).blocking_handler(move |job: Block, context: Context| {
         assert!(job.0, "told to panic");
         flag.store(true, Ordering::Relaxed);
-        std::thread::sleep(Duration::from_millis(1));
         Ok(format!("attempt {} fence {}", context.attempt(), context.fence()))
     }));
     let mut session = node.worker().await;
