@@ -1,6 +1,6 @@
-"""Calls of a handler that a full cluster rejects: rules 32 and 33."""
+"""Calls of a handler that a full or unavailable cluster rejects: rules 32 and 33."""
 
-from harness.faults import Rejection
+from harness.faults import NO_LEADER, Rejection
 from harness.jobs import do, job
 from muster_harness import eventually
 
@@ -23,6 +23,19 @@ def test_rule_32_paced_step_is_resent_beyond_the_call_deadline(node, connect):
     worker.event("ended", stepped)
     assert len(worker.printed("step_ran")) == 1
     assert all(request == node.keep_step.requests[0] for request in node.keep_step.requests)
+
+
+def test_rule_32_step_outlasts_an_outage(node, connect):
+    worker, session = connect(timeout=1)
+    node.keep_step.always = NO_LEADER
+    stepped = job(do("step", "pay"))
+    session.lease(stepped)
+    arrivals = node.keep_step.arrivals
+    eventually(lambda: session.reports or (arrivals and arrivals[-1] > arrivals[0] + 1), "the deadline passes")
+    node.keep_step.always = None
+    assert session.outcome(stepped) == "succeeded"
+    worker.event("ended", stepped)
+    assert len(worker.printed("step_ran")) == 1
 
 
 def test_rule_32_waiting_ends_with_the_attempt(node, connect):

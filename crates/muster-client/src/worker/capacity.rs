@@ -1,9 +1,10 @@
-//! Retries the calls of a handler while a quota, the backlog or the cluster's memory is full.
+//! Retries the calls of a handler while the cluster is unavailable, or a quota, the backlog or the memory is full.
 
 use std::future::Future;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use tonic::Code;
 
 use super::context::Context;
 use crate::connection::call::is_full;
@@ -24,8 +25,15 @@ pub(super) fn capacity_delay(error: &Error) -> Option<Duration> {
     error.reason().filter(|reason| is_full(reason))?.retry_after
 }
 
+/// Returns true if no leader responded before the call's deadline.
+fn is_outage(error: &Error) -> bool {
+    error.reason().is_some_and(|reason| {
+        matches!(reason.code, Code::Unavailable | Code::DeadlineExceeded) || reason.reason == "CONNECTION_BROKEN"
+    })
+}
+
 impl Context {
-    /// Retries until the call's deadline, or for the rest of the attempt if the cluster marks rejections as `paced`.
+    /// Retries until the call's deadline, or for the rest of the attempt after an outage or a `paced` rejection.
     pub(super) async fn call_with_capacity<A, F>(&self, call: impl Fn() -> F) -> Result<()>
     where
         F: Future<Output = Result<A>>,
@@ -41,7 +49,7 @@ impl Context {
                 Err(error) => error,
             };
             maybe_done = matches!(error, Error::Unknown(_));
-            let Some(mut delay) = capacity_delay(&error) else {
+            let Some(mut delay) = capacity_delay(&error).or(is_outage(&error).then_some(HEARTBEAT_INTERVAL)) else {
                 return Err(error);
             };
             let time_left = self.time_left().unwrap_or(Duration::MAX);
@@ -52,6 +60,8 @@ impl Context {
                 }
                 delay = jittered(backoff);
                 backoff = (backoff * 2).min(BACKOFF_MAX);
+                deadline = client.deadline_for_call(None);
+            } else if is_outage(&error) && !time_left.is_zero() {
                 deadline = client.deadline_for_call(None);
             } else if after(Instant::now(), delay) >= deadline || delay >= time_left.saturating_sub(REPORT_TIME) {
                 return Err(error);
