@@ -69,19 +69,24 @@ class Fleet:
 
         return eventually(poll, f"job {job_id} of {name} has finished", timeout=self._seconds + TIMEOUT)
 
-    def start_jobs(self, count: int, seconds: int = 0, result_bytes: int = 1) -> None:
-        """Starts silent jobs on each worker. They run for `seconds`, and at least until `release_jobs`."""
+    def start_jobs(self, count: int, seconds: int = 0, result_bytes: int = 1, first: Sequence[object] = ()) -> None:
+        """Starts jobs on each worker. They are silent for `seconds`, and at least until `release_jobs`.
+
+        The handlers of the clients begin with the instructions in `first`.
+        """
         self._seconds = seconds
         script = f"sleep {seconds}; while [ ! -e {shlex.quote(str(self._gate))} ] && kill -0 $PPID; do sleep 1; done"
+        instructions = [*first, do("sleep", seconds * 1000), do("hold", str(self._gate))]
         for name in [*self.workers] * count:
-            self._enqueue(name, result_bytes, [do("sleep", seconds * 1000), do("hold", str(self._gate))], script)
+            self._enqueue(name, result_bytes, instructions, script)
         eventually(
             lambda: all(len(self._starts(name)) >= len(jobs) for name, jobs in self._jobs.items()), "all jobs run"
         )
 
-    def run_short_jobs(self, count: int = 1, result_bytes: int = 1) -> None:
+    def run_short_jobs(self, count: int = 1, result_bytes: int = 1, seconds: int = 0) -> None:
         """Runs jobs on each worker, and waits for them."""
-        for name, job_id in [(name, self._enqueue(name, result_bytes)) for name in [*self.workers] * count]:
+        sleep = [do("sleep", seconds * 1000)], f"sleep {seconds}"
+        for name, job_id in [(name, self._enqueue(name, result_bytes, *sleep)) for name in [*self.workers] * count]:
             self._finished(name, job_id)
 
     def _sessions(self, name: str) -> list[Any]:

@@ -60,9 +60,9 @@ class Node(grpc.GenericRpcHandler):
         self.confirmation = pb.ConfirmStartResponse()
         #: The steps that `OpenSteps` reports as complete. Every other wait that it opens is pending.
         self.completed_steps: list[jobs_pb2.StepRecord] = []
-        self._methods = [Method(self._lose) for _ in range(7)]
+        self._methods = [Method(self._lose) for _ in range(8)]
         self.get_status, self.hello, self.enqueue, self.extend_batch = self._methods[:4]
-        self.keep_step, self.open_steps, self.confirm_start = self._methods[4:]
+        self.keep_step, self.open_steps, self.confirm_start, self.heartbeat = self._methods[4:]
         self.sessions: list[Session] = []
         self._returned = 0
         self._closed = threading.Event()
@@ -74,6 +74,7 @@ class Node(grpc.GenericRpcHandler):
             "/muster.v1.WorkerService/KeepStep": (pb.KeepStepRequest, self._keep_step),
             "/muster.v1.WorkerService/OpenSteps": (pb.OpenStepsRequest, self._open_steps),
             "/muster.v1.WorkerService/ConfirmStart": (pb.ConfirmStartRequest, self._confirm_start),
+            "/muster.v1.WorkerService/Heartbeat": (pb.HeartbeatRequest, self._heartbeat),
         }
         options = [("grpc.max_receive_message_length", _MESSAGE_BYTES_MAX), ("grpc.so_reuseport", 0)]
         self._server = grpc.server(ThreadPoolExecutor(32), [self], options=options)
@@ -133,6 +134,10 @@ class Node(grpc.GenericRpcHandler):
     def _confirm_start(self, request: pb.ConfirmStartRequest) -> Message:
         self.confirm_start.receive(request)
         return self.confirmation
+
+    def _heartbeat(self, request: pb.HeartbeatRequest) -> Message:
+        self.heartbeat.receive(request.note)
+        return pb.HeartbeatResponse()
 
     def _accept(self, spec: jobs_pb2.JobSpec) -> jobs_pb2.Enqueued:
         self.enqueue.receive(spec)

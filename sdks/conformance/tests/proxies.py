@@ -17,6 +17,7 @@ from botocore.credentials import Credentials
 
 from harness.deployment import Deployment, read_json
 from harness.fleet import Fleet
+from harness.jobs import do
 from harness.proxy import DefaultNginx, HAProxy, Nginx
 from muster._proto import jobs_pb2 as pb
 from muster_harness import TIMEOUT
@@ -139,6 +140,23 @@ def test_busy_streams_lose_no_job(proxy, fleet, producers):
 def test_resent_reports_may_exceed_the_limit_of_a_stream(cluster, proxy, start_program, programs):
     fleet = Fleet(cluster, start_program, programs, proxy.api, slots=8)
     fleet.start_jobs(8, result_bytes=200_000)
+    with proxy.killed():
+        fleet.release_jobs()
+        time.sleep(OUTAGE_SECONDS)
+    fleet.finish_jobs()
+
+
+@pytest.mark.parametrize("proxy", [DefaultNginx], indirect=True)
+def test_checkpoints_may_exceed_the_limit_of_a_stream(cluster, proxy, start_program, programs):
+    fleet = Fleet(cluster, start_program, programs, proxy.api, slots=25)
+    fleet.start_jobs(24, first=[do("checkpoint", "x" * 60_000)])
+
+    def run_job_of(seconds):
+        fleet.run_short_jobs(seconds=seconds)
+        return fleet.session_ids()
+
+    # Each job lasts for several rounds of notes.
+    assert run_job_of(5) == run_job_of(3)
     with proxy.killed():
         fleet.release_jobs()
         time.sleep(OUTAGE_SECONDS)

@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from harness.faults import Rejection
 from harness.jobs import do, job, next_attempt
 from muster_harness import eventually
 
@@ -54,6 +55,40 @@ def test_rule_05_last_checkpoint_is_resent(node, connect, gate):
     second.report(failed)
     assert checkpoints(second).get(failed.fence) == b"3"
     eventually(lambda: checkpoints(second) == expected, "the checkpoints are resent")
+
+
+def break_stream_after_large_checkpoints(node, first, count, *instructions):
+    jobs = [job(do("checkpoint", "x" * 60_000), *instructions) for _ in range(count)]
+    for leased in jobs:
+        first.lease(leased)
+    eventually(lambda: len(checkpoints(first)) == count, "the checkpoints arrive")
+    node.disconnect()
+    return jobs, node.next_session()
+
+
+def test_rule_05_large_notes_are_resent_outside_the_stream(node, connect):
+    _, first = connect(slots=81)
+    # The stream carries the note of a failed call.
+    node.heartbeat.faults = [Rejection("PERMISSION_DENIED", "NOT_PERMITTED")]
+    _, second = break_stream_after_large_checkpoints(node, first, 80, do("wait"))
+
+    def resent():
+        return checkpoints(second) | {note.fence: note.checkpoint for note in node.heartbeat.requests}
+
+    eventually(lambda: resent() == checkpoints(first), "the checkpoints are resent")
+    second.round_trip()
+    assert sum(frame.ByteSize() for frame in second.frames) < 1 << 20
+    eventually(lambda: any(note.fence in checkpoints(second) for note in node.heartbeat.requests), "the note returns")
+
+
+def test_rule_05_report_does_not_overtake_a_resent_note(node, connect, gate):
+    _, first = connect(slots=8)
+    node.heartbeat.responds.clear()
+    jobs, second = break_stream_after_large_checkpoints(node, first, 8, do("hold", str(gate)))
+    gate.touch()
+    for leased in jobs:
+        second.report(leased)
+        assert leased.fence in checkpoints(second)
 
 
 @pytest.mark.parametrize(

@@ -417,6 +417,12 @@ impl Context {
         self.inner.lines.take()
     }
 
+    /// Returns the size of the checkpoint and the log lines that [`Self::resend_notes`] queues.
+    pub(super) fn retained_note_bytes(&self) -> usize {
+        let checkpoint = self.inner.saved_checkpoint.lock().as_ref().map_or(0, Bytes::len);
+        checkpoint + self.inner.lines.retained_bytes()
+    }
+
     /// Queues the attempt's log lines, progress and checkpoint for sending again, because a broken stream may have lost
     /// them.
     pub(super) fn resend_notes(&self) {

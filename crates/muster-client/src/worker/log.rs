@@ -64,6 +64,10 @@ impl Lines {
         })
     }
 
+    pub(super) fn retained_bytes(&self) -> usize {
+        self.0.lock().bytes
+    }
+
     /// Marks all retained log lines as unsent, so that they are sent to the cluster again. Returns false if there are
     /// none.
     pub(super) fn mark_unsent(&self) -> bool {

@@ -35,6 +35,7 @@ mod log;
 mod notes;
 mod pool;
 mod pulse;
+mod resend;
 mod runtime;
 mod secret;
 mod sessions;

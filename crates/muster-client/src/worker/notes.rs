@@ -40,6 +40,9 @@ struct PendingNotes {
     /// Each attempt's unsent heartbeat, progress, checkpoint and log updates, merged into one message, by fencing
     /// token.
     notes: BTreeMap<u64, v1::JobNote>,
+    /// The unsent updates of the attempts that wait for a `Heartbeat` call. The stream carries only their plain
+    /// heartbeats, so that the call cannot overwrite a newer checkpoint.
+    diverted: BTreeMap<u64, v1::JobNote>,
     /// When the attempts' pending updates were last sent in full. `None` if the next ones can be sent immediately.
     sent_at: Option<Instant>,
     /// The interval at which the attempts' updates are sent. A job with a short heartbeat timeout reduces it below
@@ -53,6 +56,14 @@ struct PendingNotes {
 fn bytes(note: &v1::JobNote) -> usize {
     let lines = if note.log.is_some() { log::NOTE_BYTES_MAX } else { 0 };
     NOTE_OVERHEAD + lines + note.checkpoint.as_ref().map_or(0, bytes::Bytes::len)
+}
+
+/// Adds the attempt's identity and its unsent log lines to a note, and encrypts it.
+fn complete(mut note: v1::JobNote, context: &Context, codec: &Codec) -> v1::JobNote {
+    note.job_id = context.job_id().to_string();
+    note.fence = context.fence();
+    note.log = note.log.and_then(|_| context.take_lines());
+    secret::seal_note(codec, context, note)
 }
 
 /// Fails the job permanently if a job checkpoint of `bytes` bytes exceeds the size limit.
@@ -98,14 +109,50 @@ impl Notes {
 
     pub(super) fn update(&self, fence: u64, change: impl FnOnce(&mut v1::JobNote)) {
         let first = {
-            let mut pending = self.pending.lock();
+            let mut guard = self.pending.lock();
+            let pending = &mut *guard;
             let first = pending.notes.is_empty();
-            change(pending.notes.entry(fence).or_default());
+            let note = pending.notes.entry(fence).or_default();
+            change(pending.diverted.get_mut(&fence).unwrap_or(note));
             first
         };
         if first {
             self.added.notify_one();
         }
+    }
+
+    /// Keeps an attempt's updates off the stream. Returns false if they are diverted already.
+    pub(super) fn divert(&self, fence: u64) -> bool {
+        let mut pending = self.pending.lock();
+        if pending.diverted.contains_key(&fence) {
+            return false;
+        }
+        let note = std::mem::take(pending.notes.entry(fence).or_default());
+        pending.diverted.insert(fence, note);
+        true
+    }
+
+    pub(super) fn is_diverted(&self, fence: u64) -> bool {
+        self.pending.lock().diverted.contains_key(&fence)
+    }
+
+    /// Takes the note for an attempt's `Heartbeat` call, unless its diversion has ended.
+    pub(super) fn take_diverted(&self, context: &Context) -> Option<v1::JobNote> {
+        // The lock is held until the log lines are taken, because a report may need them.
+        let mut pending = self.pending.lock();
+        let note = std::mem::take(pending.diverted.get_mut(&context.fence())?);
+        Some(complete(note, context, context.steps().codec()))
+    }
+
+    /// Returns an attempt's unsent updates to the stream. Returns false if they were not diverted.
+    pub(super) fn end_diversion(&self, fence: u64) -> bool {
+        let mut pending = self.pending.lock();
+        let Some(note) = pending.diverted.remove(&fence) else {
+            return false;
+        };
+        pending.notes.insert(fence, note);
+        self.added.notify_one();
+        true
     }
 
     /// Waits until an attempt queues a heartbeat or other update while none is pending. Cancel-safe.
@@ -131,11 +178,12 @@ impl Notes {
     }
 
     /// Takes the attempt updates (heartbeats, progress, checkpoints and log lines) for the next message to the node:
-    /// those of the `finished` attempts, and as many others as fit. Updates of attempts that no longer hold a lease are
-    /// discarded.
+    /// those of the `finished` attempts and, if `with_others` is true, as many others as fit. Updates of attempts that
+    /// no longer hold a lease are discarded.
     pub(super) fn take<'a>(
         &self,
         finished: impl Iterator<Item = u64>,
+        with_others: bool,
         lease: impl Fn(u64) -> Option<&'a Context>,
         codec: &Codec,
     ) -> Vec<v1::JobNote> {
@@ -150,7 +198,8 @@ impl Notes {
             }
             let (from, mut sent) = (pending.resume_from.unwrap_or(0), 0);
             let mut round = pending.notes.split_off(&from);
-            while sent < BYTES_MAX
+            while with_others
+                && sent < BYTES_MAX
                 && let Some((fence, note)) = round.pop_first()
             {
                 sent += bytes(&note);
@@ -160,18 +209,9 @@ impl Notes {
             pending.sent_at = pending.resume_from.is_none().then(Instant::now);
             pending.notes.append(&mut round);
         }
-        let notes = taken.into_iter().filter_map(|(fence, note)| {
-            let context = lease(fence)?;
-            let job_id = context.job_id().to_string();
-            let log = note.log.and_then(|_| context.take_lines());
-            let note = v1::JobNote {
-                job_id,
-                fence,
-                log,
-                ..note
-            };
-            Some(secret::seal_note(codec, context, note))
-        });
+        let notes = taken
+            .into_iter()
+            .filter_map(|(fence, note)| Some(complete(note, lease(fence)?, codec)));
         notes.collect()
     }
 }
@@ -197,7 +237,7 @@ mod tests {
                     note.checkpoint = Some(vec![0; CHECKPOINT_BYTES_MAX].into());
                 });
             }
-            notes.take(std::iter::empty(), lease, &Codec::default());
+            notes.take(std::iter::empty(), true, lease, &Codec::default());
             assert_eq!(
                 notes.pending.lock().sent_at.is_some(),
                 is_complete,

@@ -25,6 +25,11 @@ class Notes:
         self._sent_checkpoint: bytes | None = None
         self._sent_progress: jobs_pb2.Progress | None = None
 
+    @property
+    def size(self) -> int:
+        """The bytes of the unsent checkpoint and the retained log lines."""
+        return len(self.checkpoint or b"") + self._bytes
+
     def add_line(self, line: jobs_pb2.LogLine) -> None:
         size = _LINE_OVERHEAD + len(line.text.encode())
         self._lines.append((line, size))

@@ -111,6 +111,10 @@ impl Pool {
                 }
                 Effect::Report => {
                     let context = &attempt.context;
+                    // The notes must be stored before the report, which may overtake their call.
+                    if self.notes.end_diversion(fence) {
+                        context.resend_notes();
+                    }
                     let outcome = details.outcome.take().unwrap_or(Outcome::Preempted(v1::Preempted {}));
                     journal::attempt_finished(context, &outcome);
                     let job_id = context.job_id().to_string();

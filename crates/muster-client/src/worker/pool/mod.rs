@@ -21,6 +21,7 @@ use super::children::spec_bytes;
 use super::context::{Context, StopReason};
 use super::failure::JobError;
 use super::notes::Notes;
+use super::resend::Resender;
 use super::state::State as SharedValues;
 use super::stats::{Counters, add};
 use super::transitions::attempt::State;
@@ -110,6 +111,7 @@ pub(super) struct Pool {
     capacity: u32,
     /// The unsent heartbeats, progress reports and checkpoints of running handlers.
     notes: Arc<Notes>,
+    resender: Resender,
 }
 
 /// Returns an upper bound on the encoded size of the report of an attempt's outcome.
@@ -152,13 +154,14 @@ impl Pool {
             blocked: false,
             abandoned: Vec::new(),
             abandoned_unsent: false,
-            launcher: Launcher::new(runtime, Arc::clone(&worker.counters)),
+            launcher: Launcher::new(runtime.clone(), Arc::clone(&worker.counters)),
             reports: Vec::new(),
             credits: 0,
             report_allowance: REPORT_BYTES_MAX,
             session: 0,
             capacity: worker.concurrency + worker.prefetch,
             notes: Arc::default(),
+            resender: Resender::new(runtime),
         }
     }
 
@@ -182,12 +185,12 @@ impl Pool {
         !self.reports.is_empty() && self.report_allowance > 0
             || self.abandoned_unsent
             || self.credits > 0 && !self.is_paused()
-            || self.notes.due_at().is_some_and(|at| at <= Instant::now())
+            || self.notes_due_at().is_some_and(|at| at <= Instant::now())
     }
 
     /// Returns the time at which the running attempts' pending heartbeats and other updates must be sent.
     pub(super) fn notes_due_at(&self) -> Option<Instant> {
-        self.notes.due_at()
+        self.notes.due_at().filter(|_| self.report_allowance > 0)
     }
 
     /// Returns the buffer for the heartbeats, progress reports and checkpoints of running handlers.
@@ -228,8 +231,13 @@ impl Pool {
             RESENT_BYTES_MAX
         };
         for attempt in self.leases() {
-            attempt.context.resend_notes();
+            if !self.notes.is_diverted(attempt.context.fence()) {
+                attempt.context.resend_notes();
+            }
         }
+        let running = self.leases().filter(|attempt| attempt.report.is_none());
+        self.resender
+            .divert_excess(&self.notes, running.map(|attempt| &attempt.context));
     }
 
     /// Builds the worker's next message to the node from the pending attempt outcomes, heartbeats and other updates,
@@ -252,9 +260,8 @@ impl Pool {
             let attempt = self.attempts.get(&fence)?;
             attempt.state.holds_lease().then_some(&attempt.context)
         };
-        let notes = self
-            .notes
-            .take(reports.iter().map(|report| report.fence), lease, &self.codec);
+        let finished = reports.iter().map(|report| report.fence);
+        let notes = self.notes.take(finished, self.report_allowance > 0, lease, &self.codec);
         let credits = if self.is_paused() {
             0
         } else {

@@ -18,7 +18,7 @@ from .._outcomes import job_error
 from .._proto import jobs_pb2
 from .._proto import workers_pb2 as pb
 from .attempt import Attempt
-from .confirmer import Confirmation, Confirmer
+from .calls import Confirmation, Calls
 from .outgoing import Outgoing
 from .processes import Process, Processes
 from .runner import SHUTDOWN
@@ -39,10 +39,10 @@ _CANCEL, _LEASE_LOST = pb.StopAttempt.REASON_CANCEL, pb.StopAttempt.REASON_LEASE
 class Pool:
     """Knows nothing about streams. Only `_handle` changes the state of an attempt."""
 
-    def __init__(self, app: App, concurrency: int, prefetch: int, processes: Processes, confirmer: Confirmer) -> None:
+    def __init__(self, app: App, concurrency: int, prefetch: int, processes: Processes, calls: Calls) -> None:
         self._app = app
         self._processes = processes
-        self._confirmer = confirmer
+        self._calls = calls
         self._concurrency = concurrency
         self._busy = 0
         # Slots that no waiting or running attempt occupies.
@@ -62,7 +62,7 @@ class Pool:
         self._reserved: dict[int, Attempt] = {}
         # Attempts that must run alone in this worker, from their arrival until their reports are acknowledged.
         self._exclusive: list[Attempt] = []
-        self.outgoing = Outgoing()
+        self.outgoing = Outgoing(calls)
 
     @property
     def wanted(self) -> int:
@@ -93,13 +93,7 @@ class Pool:
 
     def resend(self) -> None:
         """Marks unacknowledged reports and notes as unsent, because their session may not have delivered them."""
-        for attempt in self.attempts(*LEASED):
-            if attempt.state in UNACKNOWLEDGED:
-                self.outgoing.queue_report(attempt)
-            if attempt.notes:
-                attempt.notes.rewind()
-                self.outgoing.queue_notes(attempt)
-        self.outgoing.on_new_stream()
+        self.outgoing.resend(self.attempts(*LEASED))
 
     def fill_abandoned(self, frame: pb.WorkerFrame, sent: list[int]) -> list[int]:
         """Adds the abandoned attempts unless their fences equal `sent`. Returns their fences."""
@@ -292,7 +286,7 @@ class Pool:
                 self.outgoing.queue_report(attempt)
 
         self.outgoing.withhold_report(attempt)
-        attempt.confirmation = self._confirmer.confirm(attempt.job, release)
+        attempt.confirmation = self._calls.confirm(attempt.job, release)
 
     def _stop(self, attempt: Attempt, reason: pb.StopAttempt.Reason) -> None:
         """Signals a running attempt. An attempt that has not started ends immediately."""
@@ -367,7 +361,7 @@ class Pool:
                     self._end_lease(attempt)
                 case "confirm_start":
                     on_done = functools.partial(self._on_confirmation, attempt)
-                    attempt.confirmation = self._confirmer.confirm(attempt.job, on_done)
+                    attempt.confirmation = self._calls.confirm(attempt.job, on_done)
                 case "signal_handler":
                     self._signal_handler(attempt)
                 case "abandon_handler":

@@ -16,7 +16,7 @@ from .._app import App
 from .._errors import ClusterError, WorkerError
 from .._proto import workers_pb2 as pb
 from .board import BEAT_SECONDS
-from .confirmer import Confirmer
+from .calls import Calls
 from .pool import Pool
 from .processes import ChildProcess, Limits, Process, Processes
 from .sessions import Sessions
@@ -61,8 +61,8 @@ class Supervisor:
         self._plan = plan
         self._events = events
         self._processes = self._create_processes()
-        self._confirmer = Confirmer(app._connection, self._post)
-        self._pool = Pool(app, plan.hello.slots, plan.prefetch, self._processes, self._confirmer)
+        self._calls = Calls(app._connection, self._post)
+        self._pool = Pool(app, plan.hello.slots, plan.prefetch, self._processes, self._calls)
         self._watchdog = Watchdog(self._pool, self._processes, plan.stop_grace)
         self._reaper = Reaper()
         self._check_at = time.monotonic()
@@ -95,7 +95,7 @@ class Supervisor:
         finally:
             self._done.set()
             self._sessions.close()
-            self._confirmer.close()
+            self._calls.close()
             self._processes.close()
         if self._error:
             raise self._error

@@ -26,6 +26,10 @@ export class Notes {
     return 1024 + 2 * this.#logBytes + (this.#checkpointSent ? 0 : (this.#checkpoint?.length ?? 0));
   }
 
+  get retainedBytes(): number {
+    return this.#logBytes + (this.#checkpoint?.length ?? 0);
+  }
+
   add({ progress, checkpoint, lines = [] }: Note): void {
     if (progress && progress.done >= (this.#progress?.done ?? 0)) this.#progress = progress;
     if (checkpoint) {

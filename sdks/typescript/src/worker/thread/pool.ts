@@ -18,6 +18,7 @@ import type { Lease } from "./lease.js";
 import { Notes, type WireNote } from "./notes.js";
 import type { HandlerProcess, Processes } from "./process.js";
 import { toReport } from "./report.js";
+import { Resender } from "./resend.js";
 import { Scheduler, type SchedulerOwner } from "./scheduler.js";
 import type { Frame, Session } from "./session.js";
 import { type AttemptEffect, type AttemptEvent, attemptTransition, holdsLease, isUnstarted } from "./states.js";
@@ -63,6 +64,7 @@ export class Pool implements SchedulerOwner {
   readonly #newest = new Map<string, Lease>();
   readonly #unsentReports = new Set<Lease>();
   readonly #unsentNotes = new Set<Lease>();
+  readonly resender = new Resender(this.#unsentNotes);
   /** The leases whose notes go out in the current round. Later notes wait for the next round, so no job starves. */
   #round: Lease[] = [];
   #roundAt = -Infinity;
@@ -163,11 +165,9 @@ export class Pool implements SchedulerOwner {
   /** Queues all unacknowledged reports and notes again, for a new stream. */
   resend(): void {
     this.#allowance = this.#unacknowledged > 0 ? undefined : Infinity;
-    for (const lease of this.held()) {
-      if (lease.report) this.#unsentReports.add(lease);
-      if (lease.notes) this.#unsentNotes.add(lease);
-      lease.notes?.markUnsent();
-    }
+    const held = this.held();
+    for (const lease of held) if (lease.report) this.#unsentReports.add(lease);
+    this.resender.resend(held);
   }
 
   /** Stops the attempts of a session whose leases have expired. */
@@ -214,7 +214,9 @@ export class Pool implements SchedulerOwner {
     const reports = [];
     const notes: WireNote[] = [];
     const takeNote = (lease: Lease): void => {
-      if (lease.notes && this.#unsentNotes.delete(lease)) notes.push(lease.notes.take(lease.job.id, lease.job.fence));
+      if (!lease.notes || !this.#unsentNotes.delete(lease)) return;
+      const { id: jobId, fence } = lease.job;
+      notes.push(this.resender.diverted.has(lease) ? { jobId, fence } : lease.notes.take(jobId, fence));
     };
     let bytes = 0;
     for (const lease of this.#unsentReports) {
@@ -293,6 +295,8 @@ export class Pool implements SchedulerOwner {
       case "free_slots":
         return this.scheduler.release(lease);
       case "report":
+        // The notes must be stored before the report, which may overtake their call.
+        this.resender.endDiversion(lease, false);
         lease.report = toReport(outcome, lease.stop);
         this.#unsentReports.add(lease);
         this.#unacknowledged++;
@@ -330,6 +334,7 @@ export class Pool implements SchedulerOwner {
     if (this.#newest.get(lease.job.id) === lease) this.#newest.delete(lease.job.id);
     this.#unsentReports.delete(lease);
     this.#unsentNotes.delete(lease);
+    this.resender.diverted.delete(lease);
     lease.session.leases--;
   }
 

@@ -170,6 +170,7 @@ export class Runtime implements SessionOwner {
   nextFrame(session: Session, heartbeatDue: boolean): Frame | undefined {
     const reporter = this.#preferred;
     if (session === reporter && session !== this.#reporter) this.#perform(session, "resend");
+    if (session === reporter) this.pool.resender.startCalls(session);
     const { reports, notes } = session === reporter ? this.pool.take() : { reports: [], notes: [] };
     const retiring = session.state === "retiring";
     const quiet = retiring || this.#drained || this.#phase !== "working";

@@ -14,6 +14,7 @@ import { Failure } from "../../net/failure.js";
 import { headers } from "../../net/settings.js";
 import type { ThreadConfig } from "../messages.js";
 import { Connection, MESSAGE_BYTES_MAX, RESPONSE_TIME } from "./connection.js";
+import type { WireNote } from "./notes.js";
 import type { Resume } from "./resumption.js";
 import { isConnected, type SessionEvent, type SessionState } from "./states.js";
 
@@ -121,6 +122,17 @@ export class Session {
       return (await client.confirmStart({ jobId: id, fence }, options)).timeLeft;
     } catch (error) {
       throw this.#connection.failure(error);
+    }
+  }
+
+  /** Sends a note outside the stream, and returns whether it was stored. */
+  async sendNote(note: WireNote, tenant: string): Promise<boolean> {
+    try {
+      const options = { headers: headers(this.config.settings, tenant), timeoutMs: RESPONSE_TIME };
+      await createClient(WorkerService, this.#connection.transport).heartbeat({ note }, options);
+      return true;
+    } catch {
+      return false;
     }
   }
 

@@ -1,4 +1,4 @@
-"""Calls `ConfirmStart` for suspects: jobs whose earlier attempt was lost with its worker or process."""
+"""The supervisor's unary calls: `ConfirmStart` for suspects, and `Heartbeat` for resent notes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _RETRY_SECONDS = 0.5
 _START_SECONDS = 60
 
 
-class Confirmer:
+class Calls:
     """The calls run on an event loop, which starts in advance because file descriptors may run out later."""
 
     def __init__(self, connection: Connection, post: Post) -> None:
@@ -35,7 +35,11 @@ class Confirmer:
     def confirm(self, job: pb.LeasedJob, on_done: Callable[[Confirmation], None]) -> Future[None]:
         """Retries temporary errors until the returned future is cancelled. `on_done` runs on the main loop."""
         request = pb.ConfirmStartRequest(job_id=job.id, fence=job.fence)
-        return asyncio.run_coroutine_threadsafe(self._call(request, job.tenant, on_done), self._loop)
+        return asyncio.run_coroutine_threadsafe(self._confirm(request, job.tenant, on_done), self._loop)
+
+    def send_note(self, note: pb.JobNote, tenant: str, on_done: Callable[[bool], None]) -> None:
+        """`on_done` runs on the main loop, and receives whether the note was stored."""
+        asyncio.run_coroutine_threadsafe(self._send_note(note, tenant, on_done), self._loop)
 
     def close(self) -> None:
         self._closed.set_result(None)
@@ -44,7 +48,14 @@ class Confirmer:
         started.set_result(asyncio.get_running_loop())
         await asyncio.wrap_future(self._closed)
 
-    async def _call(self, request: pb.ConfirmStartRequest, tenant: str, on_done: Callable[..., None]) -> None:
+    async def _send_note(self, note: pb.JobNote, tenant: str, on_done: Callable[[bool], None]) -> None:
+        try:
+            await arun(self._connection.call(pb.HeartbeatRequest(note=note), pb.HeartbeatResponse, tenant))
+        except Exception:
+            return self._post(on_done, False)
+        return self._post(on_done, True)
+
+    async def _confirm(self, request: pb.ConfirmStartRequest, tenant: str, on_done: Callable[..., None]) -> None:
         while True:
             try:
                 response = await arun(self._connection.call(request, pb.ConfirmStartResponse, tenant))
