@@ -48,7 +48,7 @@ def update(patch: Patch) -> dict[str, Any]:
 
 def define(annotation, **options):
     """Returns an application, its job, and the list to which the handler appends its argument."""
-    app, received = muster.App(), []
+    app, received = muster.App(unset_in_payload=True), []
 
     def handler(value):
         received.append(value)
@@ -63,7 +63,7 @@ def deliver(annotation, value, **options):
     return received[0]
 
 
-def sent(job):
+def sent(job, app=app):
     with testing.record(app) as recorder:
         app.enqueue(job)
     return recorder.jobs[0]
@@ -157,8 +157,15 @@ def test_unset_fields_that_exceed_the_metadata_limits_are_preserved(count, optio
 
 
 def test_payload_that_carries_the_unset_fields_is_the_same_json():
-    payload = sent(update.using(tags=["x" * 1_000]).prepare(NAMED)).payload
+    payload = sent(update.using(tags=["x" * 1_000]).prepare(NAMED), muster.App(unset_in_payload=True)).payload
     assert json.loads(payload) == {"patch": {"name": "Ada", "Email": None}}
+
+
+def test_payload_bytes_do_not_change_by_default(caplog):
+    _unset._warn.cache_clear()
+    for _ in range(2):
+        assert sent(update.using(tags=["x" * 1_000]).prepare(NAMED)).payload == sent(update.prepare(NAMED)).payload
+    assert caplog.text.count("set unset_in_payload=True") == 1
 
 
 def test_corrupt_entry_fails_the_job():
@@ -174,7 +181,7 @@ def test_entry_is_encrypted_with_the_payload(monkeypatch):
     app.configure(keyring=muster.Keyring(json.dumps(vectors["keyring"])), tenant="shop")
     entries = []
     with monkeypatch.context() as patch, testing.record(app):
-        patch.setattr(_unset, "attach", lambda _spec, _value, entry: entries.append(entry))
+        patch.setattr(_unset, "attach", lambda _spec, _value, entry, _extends: entries.append(entry))
         app.enqueue_many([job.prepare(NAMED)] * 2)
     first, second = entries
     assert first.startswith("encrypted;") and first != second

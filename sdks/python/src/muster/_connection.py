@@ -115,7 +115,7 @@ class Connection:
                 codec, call = self.codec(tenant, part.kind), part.idempotency_key or distinction
                 if unset:
                     # The entry contains field names and a checksum of the plain payload.
-                    _unset.attach(part, unset, codec.encrypt_metadata(unset, call))
+                    _unset.attach(part, unset, codec.encrypt_metadata(unset, call), self.config.unset_in_payload)
                 codec.encrypt_payload(part.payload, call)
         return spec
 

@@ -45,6 +45,7 @@ class Settings(TypedDict, total=False):
     private_key: FilePath | None
     keyring: Keyring | FilePath | None
     discover: bool | None
+    unset_in_payload: bool | None
     timeout: check.Duration | None
     attempt_timeout: check.Duration | None
 
@@ -100,6 +101,7 @@ class Config:
         if not self.addresses:
             raise check.invalid("address", address, "at least one address")
         self.discover = check.flag("discover", values.get("discover", True))  # type: ignore[arg-type]
+        self.unset_in_payload = check.flag("unset_in_payload", values.get("unset_in_payload", False))  # type: ignore[arg-type]
         self.timeout = _seconds("timeout", values.get("timeout"), 30)
         self.attempt_timeout = _seconds("attempt_timeout", values.get("attempt_timeout"), 3)
 

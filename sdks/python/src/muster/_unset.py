@@ -9,14 +9,17 @@ digits, followed by a tree in JSON, deflated and in base64. Each node of the tre
 - For a collection or the values of a dictionary, a list of `[count, node]` for each run of equal nodes.
 - `null` for a value without differences.
 
-A value that exceeds the metadata limits follows the payload's JSON instead, as whitespace that other readers ignore.
-Each whitespace character is one base-4 digit of the value's bytes.
+With `unset_in_payload`, a value that exceeds the metadata limits follows the payload's JSON instead, as whitespace that
+other readers ignore. Each whitespace character is one base-4 digit of the value's bytes. This is optional because the
+cluster recognises a duplicate by its payload bytes, and release 0.4 sends no such whitespace.
 """
 
 from __future__ import annotations
 
 import base64
+import functools
 import itertools
+import logging
 import zlib
 from collections import deque
 from collections.abc import Iterable, Mapping
@@ -48,7 +51,7 @@ def describe(payload: bytes, sent: dict[str, Any], received: dict[str, Any]) -> 
     return _checksum(payload) + base64.b64encode(zlib.compress(_json.encode("arguments", tree))).decode()
 
 
-def attach(spec: pb.JobSpec, value: str, entry: str) -> None:
+def attach(spec: pb.JobSpec, value: str, entry: str, may_extend_payload: bool) -> None:
     """Adds the value to a job whose payload is not yet encrypted. `entry` is its form for the metadata."""
     stored = {**spec.metadata, KEY: entry}
     if spec.tags:
@@ -56,10 +59,23 @@ def attach(spec: pb.JobSpec, value: str, entry: str) -> None:
     size = sum(len(name.encode()) + len(item.encode()) for name, item in stored.items())
     if len(stored) <= PAIRS_MAX and size <= PAIRS_BYTES_MAX:
         spec.metadata[KEY] = entry
+    elif not may_extend_payload:
+        _warn(spec.kind)
     elif spec.payload.encoding == pb.ENCODING_ZSTD:
         spec.payload.data = compress(decompress(spec.payload.data) + _to_whitespace(value))
     else:
         spec.payload.data += _to_whitespace(value)
+
+
+@functools.lru_cache(maxsize=1024)
+def _warn(kind: str) -> None:
+    logging.getLogger("muster").warning(
+        "The handler of %r will see every field of its models as set, because the list of unset fields exceeds the "
+        "metadata limits of %d entries and %d bytes; set unset_in_payload=True in all producers",
+        kind,
+        PAIRS_MAX,
+        PAIRS_BYTES_MAX,
+    )
 
 
 def _to_whitespace(value: str) -> bytes:

@@ -18,7 +18,7 @@ from .._outcomes import job_error
 from .._proto import jobs_pb2
 from .._proto import workers_pb2 as pb
 from .attempt import Attempt
-from .calls import Confirmation, Calls
+from .calls import Calls, Confirmation
 from .outgoing import Outgoing
 from .processes import Process, Processes
 from .runner import SHUTDOWN
