@@ -142,10 +142,16 @@ async fn check_queue_weights(cluster: &Cluster, jobs: &[String]) {
     let listed = cluster.muster(list).await.json();
     assert_eq!((&listed[0]["weight"], &listed[1]["weight"]), (&100.into(), &300.into()));
     let mut worker = worker(cluster, "weighted", "send").await;
-    let mut first = Vec::new();
+    // Queues share run time, so the jobs must be assigned before any of them has run.
+    worker.credit(4).await;
+    let mut leased = Vec::new();
     for _ in 0..4 {
-        worker.credit(1).await;
-        first.push(run_one(&mut worker).await);
+        leased.push(worker.job(LONG).await);
+    }
+    let mut first = Vec::new();
+    for job in leased {
+        worker.succeed(&job.id, job.fence, LONG).await;
+        first.push(job.id);
     }
     let mails = first.iter().filter(|job| jobs[3..].contains(job)).count();
     assert!(mails >= 2, "{first:?} of {jobs:?}");
