@@ -2,6 +2,8 @@
 
 #[path = "conformance/durable.rs"]
 mod durable;
+#[path = "conformance/generated.rs"]
+mod generated;
 
 use std::env;
 use std::error::Error;
@@ -156,6 +158,7 @@ async fn work(client: Client) -> Result<(), Box<dyn Error>> {
         .drain(Duration::from_secs(setting("CONFORMANCE_DRAIN")?.into()))
         .handler(|_: Noop, _: Context| async { Ok::<(), JobError>(()) })
         .handler(durable::handle)
+        .handler(generated::handle)
         .fallback_handler(handle)
         .build()?;
     let result = worker.run_until(muster_client::shutdown_signal()).await;

@@ -34,14 +34,14 @@ pub async fn handle(job: Durable, context: Context) -> Result<Value, JobError> {
 }
 
 #[derive(Clone)]
-enum Handle {
+pub enum Handle {
     Timer(StepHandle<()>),
     Message(StepHandle<Option<ReceivedEvent>>),
     Child(StepHandle<Value>),
 }
 
 impl Handle {
-    fn step(&self) -> &AnyStep {
+    pub fn step(&self) -> &AnyStep {
         match self {
             Self::Timer(timer) => timer,
             Self::Message(message) => message,
@@ -49,7 +49,7 @@ impl Handle {
         }
     }
 
-    async fn value(&self) -> Result<Value, JobError> {
+    pub async fn value(&self) -> Result<Value, JobError> {
         match self {
             Self::Timer(timer) => timer.result().await.map(|()| Value::Null),
             Self::Child(child) => child.result().await,
@@ -69,7 +69,7 @@ struct Interpreter {
     handles: HashMap<String, Handle>,
 }
 
-fn text<'a>(operation: &'a Value, field: &str) -> &'a str {
+pub fn text<'a>(operation: &'a Value, field: &str) -> &'a str {
     operation[field].as_str().unwrap_or_default()
 }
 
