@@ -200,6 +200,7 @@ pub(super) async fn run(
         } else {
             running.await
         };
+        let result = context.conclude(result).await;
         result.map_err(|error| context.snooze_if_batch_rejected(error).after_step_calls(waits.calls()))
     };
     spans::process(context, catch_panic(context, counters, run)).await

@@ -18,7 +18,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// A quarter of the shortest heartbeat timeout.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 /// The time that the worker needs to report an outcome before the attempt times out.
-const REPORT_TIME: Duration = Duration::from_secs(1);
+pub(super) const REPORT_TIME: Duration = Duration::from_secs(1);
 
 /// Returns the retry delay if the cluster temporarily lacks capacity for the call.
 pub(super) fn capacity_delay(error: &Error) -> Option<Duration> {

@@ -32,7 +32,7 @@ use crate::workflows::ParentResult;
 #[non_exhaustive]
 pub enum StopReason {
     /// A client requested cancellation. The handler should return [`crate::JobError::cancelled`]. Any error is now
-    /// treated as a cancellation, but a successful result still counts as a success.
+    /// treated as a cancellation, but a successful result still counts as a success unless a step was left unfinished.
     Cancel,
     /// The lease was lost or the attempt timed out, so the job may be running elsewhere. An asynchronous handler is
     /// dropped at its next `await`, and the result of a blocking handler is ignored.
@@ -455,25 +455,37 @@ impl Context {
     }
 
     /// Returns a token that is cancelled when the attempt should stop. Pass it to the code that the handler calls.
+    ///
+    /// A handler that calls this method outside a step must act on the token, because a cancellation then rejects none
+    /// of its steps.
     pub fn cancellation(&self) -> &CancellationToken {
+        self.observe_stop();
         &self.inner.token
     }
 
     /// Returns the reason why the attempt should stop, or `None` if it should continue.
     pub fn stop_reason(&self) -> Option<StopReason> {
-        self.inner.stop.get().copied()
+        self.inner.stop.get().copied().inspect(|_| self.observe_stop())
     }
 
     /// Waits until the attempt should stop, and returns the reason.
     pub async fn cancelled(&self) -> StopReason {
-        self.inner.token.cancelled().await;
+        self.stopped().await;
         self.stop_reason().unwrap_or(StopReason::Cancel)
+    }
+
+    /// Like [`Self::cancelled`], but does not count as an observation by the handler.
+    pub(super) async fn stopped(&self) {
+        self.inner.token.cancelled().await;
     }
 
     /// Asks the attempt to stop. The first reason is retained, although [`super::pool`] gives a lost lease precedence
     /// over other reasons.
     pub(super) fn stop(&self, reason: StopReason) {
-        let _ = self.inner.stop.set(reason);
+        self.steps().waits().latch(|latch| {
+            latch.stop(reason);
+            let _ = self.inner.stop.set(reason);
+        });
         self.inner.token.cancel();
     }
 }

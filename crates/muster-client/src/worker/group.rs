@@ -211,7 +211,7 @@ impl<J: Job> Groups<J> {
         let verdict = tokio::select! {
             biased;
             verdict = &mut verdict => verdict,
-            _ = context.cancelled() => {
+            () = context.stopped() => {
                 if self.withdraw(&context) {
                     return Err(JobError::cancelled());
                 }

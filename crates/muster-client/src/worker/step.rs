@@ -113,6 +113,10 @@ impl Context {
     /// The step itself runs at least once: if the worker crashes after the step completes but before the result is
     /// acknowledged, the next attempt runs it again.
     ///
+    /// After a shutdown or a lost lease, a new step returns an error instead of running. After a cancellation, only the
+    /// first one does, unless the handler has already observed the cancellation, so later steps can clean up. If a stop
+    /// leaves a step unfinished, the job is handed back or cancelled, whatever the handler returns.
+    ///
     /// A step's name must be unique within the job and is limited to 128 bytes. A job can have up to 1,000 steps, whose
     /// JSON results are at most 256 KiB each and 2 MiB in total. A step that exceeds these limits, or repeats the name of
     /// a step that succeeded in this attempt, fails the job permanently.
@@ -174,12 +178,14 @@ impl Context {
         let steps = self.steps();
         let _call = steps.waits.begin_call()?;
         let mut reservation = steps.reserve(name)?;
+        let mut admitted = None;
         let result = if steps.waits.step_type(&step_id(name)) == Some(v1::StepType::Function) {
             Err(self.read_failure(&step_id(name)).await)
         } else if let Some(stored) = self.stored_result(name) {
             stored
         } else {
             steps.waits.end_replay();
+            admitted = Some(self.admit(step_id(name)).await?);
             // The function is called inside the scope, because it may do work before it returns its future.
             let running = IN_STEP_FUNCTION.scope(name.to_owned(), async move { run().await });
             let result = running.await.map_err(JobError::from);
@@ -191,6 +197,10 @@ impl Context {
         };
         if reservation.is_stored {
             steps.waits.note_stored(name);
+        }
+        if let Some(admitted) = admitted {
+            admitted.finish(reservation.is_stored);
+            steps.waits.note_outcome(name, result.as_ref().err());
         }
         result
     }

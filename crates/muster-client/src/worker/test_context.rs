@@ -235,6 +235,7 @@ impl TestContext {
         loop {
             let context = self.context();
             let result = context.steps().waits().drive(handler(context.clone())).await;
+            let result = context.conclude(result).await;
             let Some((awaited, count)) = result.as_ref().err().and_then(JobError::suspension) else {
                 return result;
             };

@@ -4,6 +4,7 @@
 mod calls;
 mod durable;
 mod durable_kit;
+mod durable_stops;
 mod fake;
 mod groups;
 mod lines;

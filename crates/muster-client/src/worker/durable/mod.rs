@@ -3,8 +3,10 @@
 mod calls;
 mod checkpoints;
 mod handle;
+mod latch;
 mod open;
 mod order;
+mod stops;
 mod suspension;
 mod timeline;
 

@@ -36,11 +36,14 @@ impl Context {
             Some(stored) => return Err(mismatch(&id.name, stored, step_type)),
             None => waits.end_replay(),
         }
+        let admitted = self.admit(id.clone()).await?;
         let steps = vec![v1::NewStep {
             name: id.name.clone(),
             wait: Some(wait().map_err(|error| not_opened(&id.name, &error))?),
         }];
-        let error = match Box::pin(self.open_steps(steps)).await {
+        let opened = Box::pin(self.open_steps(steps)).await;
+        admitted.finish(opened.is_ok());
+        let error = match opened {
             Ok(records) => {
                 waits.merge(records);
                 waits.timeline(|timeline| timeline.mark_signal_opened(id));

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::checkpoints::CheckpointGuard;
+use super::latch::StopLatch;
 use super::order::Order;
 use super::timeline::Timeline;
 use crate::worker::failure::JobError;
@@ -52,6 +53,9 @@ struct State {
     /// The steps whose functions have added a follow-up job in this attempt, and whether each step has been stored.
     follow_up_steps: BTreeMap<String, bool>,
     checkpoint_guard: CheckpointGuard,
+    latch: StopLatch,
+    /// The errors of the function steps that have failed since the handler returned, or `None` until it returns.
+    late_errors: Option<BTreeMap<String, JobError>>,
 }
 
 /// A branch of the handler that continues when `count` of `steps` have completed.
@@ -124,7 +128,16 @@ struct Registration<'a>(&'a Waits, u64);
 
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        self.0.change(|state| state.waiters.remove(&self.1));
+        self.0.change(|state| {
+            if let Some(waiter) = state.waiters.remove(&self.1)
+                && state.interruption.is_none()
+                && waiter.remaining(&state.timeline) > 0
+            {
+                for id in &waiter.steps {
+                    state.latch.interrupt(id);
+                }
+            }
+        });
     }
 }
 
@@ -252,6 +265,33 @@ impl Waits {
 
     pub(in crate::worker) fn checkpoint_guard<T>(&self, access: impl FnOnce(&mut CheckpointGuard) -> T) -> T {
         access(&mut self.state.lock().checkpoint_guard)
+    }
+
+    pub(in crate::worker) fn latch<T>(&self, access: impl FnOnce(&mut StopLatch) -> T) -> T {
+        access(&mut self.state.lock().latch)
+    }
+
+    pub(super) fn has_calls_in_flight(&self) -> bool {
+        self.state.lock().in_flight > 0
+    }
+
+    /// Waits for the step calls that have outlived the handler, and returns one of their errors.
+    pub(super) async fn finish_calls(&self) -> Option<JobError> {
+        self.state.lock().late_errors = Some(BTreeMap::new());
+        while self.has_calls_in_flight() {
+            self.idle.notified().await;
+        }
+        let errors = self.state.lock().late_errors.take();
+        errors?.into_values().next()
+    }
+
+    /// Records how a function step ended, in case the handler has already returned.
+    pub(in crate::worker) fn note_outcome(&self, name: &str, error: Option<&JobError>) {
+        let mut state = self.state.lock();
+        if let Some(errors) = &mut state.late_errors {
+            errors.remove(name);
+            errors.extend(error.map(|error| (name.to_owned(), error.clone())));
+        }
     }
 
     pub(in crate::worker) fn records(&self) -> Vec<v1::StepRecord> {
