@@ -313,7 +313,7 @@ pub(super) fn encrypted(name: &str, cause: &impl Display) -> JobError {
     JobError::retry(format!("the result of step {name:?} cannot be read: {cause}")).with_class("StepEncrypted")
 }
 
-/// Returns the error for a stored result that cannot be decoded.
+/// Returns the error for a stored result that cannot be decoded. A rollback of the handler may repair it.
 pub(super) fn unreadable(name: &str, cause: &impl Display) -> JobError {
-    JobError::permanent(format!("the result of step {name:?} cannot be read: {cause}")).with_class("StepUnreadable")
+    JobError::retry(format!("the result of step {name:?} cannot be read: {cause}")).with_class("StepUnreadable")
 }

@@ -104,3 +104,9 @@ async fn direct_call_of_a_durable_handler_points_to_run() {
     let error = fulfil(TestContext::new::<Pack>().context()).await.unwrap_err();
     assert!(error.message().contains("TestContext::run"), "{error}");
 }
+
+#[tokio::test]
+async fn undecodable_stored_result_is_retryable() {
+    let error = approved().with_step("ask", 7).run(fulfil).await.unwrap_err();
+    assert_eq!(error, JobError::retry(error.message()).with_class("StepUnreadable"));
+}
