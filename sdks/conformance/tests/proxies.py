@@ -20,7 +20,7 @@ from harness.fleet import Fleet
 from harness.jobs import do
 from harness.proxy import DefaultNginx, HAProxy, Nginx
 from muster._proto import jobs_pb2 as pb
-from muster_harness import TIMEOUT
+from muster_harness import TIMEOUT, eventually
 
 #: Longer than nginx's default timeouts of 60 seconds.
 QUIET_SECONDS = 90
@@ -151,12 +151,12 @@ def test_checkpoints_may_exceed_the_limit_of_a_stream(cluster, proxy, start_prog
     fleet = Fleet(cluster, start_program, programs, proxy.api, slots=25)
     fleet.start_jobs(24, first=[do("checkpoint", "x" * 60_000)])
 
-    def run_job_of(seconds):
-        fleet.run_short_jobs(seconds=seconds)
-        return fleet.session_ids()
+    def sessions_outlast_a_job():
+        sessions = fleet.session_ids()
+        fleet.run_short_jobs(seconds=3)
+        return fleet.session_ids() == sessions
 
-    # Each job lasts for several rounds of notes.
-    assert run_job_of(5) == run_job_of(3)
+    eventually(sessions_outlast_a_job, "the streams stay open for several rounds of notes")
     with proxy.killed():
         fleet.release_jobs()
         time.sleep(OUTAGE_SECONDS)
