@@ -28,7 +28,7 @@ use crate::resources::memory::MemoryUse;
 use crate::sink::ApplySink;
 use crate::status::leadership::CurrentLeader;
 use crate::status::level::{MemberLevel, member_levels};
-use crate::status::metrics::{CurrentMetrics, without_majority};
+use crate::status::metrics::{CurrentMetrics, is_cut_off};
 use crate::status::role::{RaftStatus, Role};
 use crate::status::silence::answered;
 use crate::storage::{PinnedState, StateUser, lock_in_place};
@@ -326,7 +326,7 @@ impl Raft {
             if leader.id != self.0.options.node {
                 return self.has_leader_contact();
             }
-            without_majority(&self.0.parts.raft).is_none_or(|silence| silence <= self.0.options.election_max * 2)
+            !is_cut_off(&self.0.parts.raft, &self.0.options)
         })
     }
 
@@ -516,9 +516,14 @@ impl Raft {
     }
 
     /// Notifies the leader that these worker sessions on this node are alive, so that it does not expire them. The call
-    /// is not written to the log, and a lost call is harmless if the next one arrives in time.
+    /// is not written to the log, and a lost call is harmless if the next one arrives in time. It fails if the
+    /// leader may have been replaced, because its successor would expire the sessions.
     pub async fn vouch(&self, sessions: Vec<SessionId>) -> Result<(), ProposeError> {
         if self.0.parts.role.borrow().is_leader() {
+            if is_cut_off(&self.0.parts.raft, &self.0.options) {
+                let reason = "the leader has lost contact with the majority".to_owned();
+                return Err(ProposeError::NotDone { reason });
+            }
             self.0.sink.vouched(self.0.options.node, &sessions);
             return Ok(());
         }

@@ -37,6 +37,7 @@ use crate::status::facts::Facts;
 use crate::status::leadership::CurrentLeader;
 use crate::status::local_clients::LocalClients;
 use crate::status::metrics::CurrentMetrics;
+use crate::status::metrics::is_cut_off;
 use crate::status::role::Role;
 use crate::storage::lock_yielding;
 use crate::storage::{PendingSyncs, SnapshotData};
@@ -529,6 +530,9 @@ impl Peer for PeerServer {
         let request = request.into_inner();
         let (running, from) = self.admit(request.header)?;
         self.leads(running)?;
+        if is_cut_off(&running.raft, &running.membership.options) {
+            return Err(Status::unavailable("the leader has lost contact with the majority"));
+        }
         failpoint!("peer.vouch.received", stopped);
         let sessions: Vec<_> = request.sessions.into_iter().map(session_in).collect();
         running.sink.vouched(from, &sessions);

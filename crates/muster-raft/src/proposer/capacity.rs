@@ -9,7 +9,7 @@ use super::entry;
 use crate::resources::disk_space;
 use crate::resources::memory::Memory;
 use crate::status::leadership::CurrentLeader;
-use crate::status::metrics::without_majority;
+use crate::status::metrics::is_cut_off;
 
 /// A leader that has applied no entry for this long counts as partitioned rather than slow. It then does not reject new
 /// jobs for queueing delay, and its clients detect the failure by their timeouts.
@@ -63,7 +63,7 @@ impl Proposer {
     /// An entry that is proposed in this state has an unknown outcome, whereas a call that keeps waiting certainly has
     /// no effect.
     pub(super) fn is_cut_off(&self) -> bool {
-        without_majority(&self.raft).is_some_and(|silence| silence > self.contact_timeout())
+        is_cut_off(&self.raft, &self.options)
     }
 
     /// Returns the time without contact after which another leader may have been elected.

@@ -12,6 +12,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::{RaftMetrics, RaftServerMetrics};
 use tokio::sync::watch;
 
+use crate::RaftOptions;
 use crate::types::{OpenRaft, TypeConfig};
 
 /// Returns copies of Raft's metrics.
@@ -64,4 +65,9 @@ pub(crate) fn without_majority(raft: &OpenRaft) -> Option<Duration> {
     let first = voters.next()?;
     voters.find(|voter| *voter != first)?;
     Some(metrics.last_quorum_acked?.elapsed())
+}
+
+/// On the leader, returns true if no majority has responded for so long that another leader may have been elected.
+pub(crate) fn is_cut_off(raft: &OpenRaft, options: &RaftOptions) -> bool {
+    without_majority(raft).is_some_and(|silence| silence > options.election_max * 2)
 }

@@ -228,7 +228,7 @@ async fn leader_transfers_leadership_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn session_renewals_reach_leader() {
+async fn sessions_are_renewed_only_by_a_leader_with_a_majority() {
     let mut cluster = Cluster::started(3).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     // Wait until the follower knows the leader. The leader may learn of its election first, and a follower without a
@@ -242,6 +242,12 @@ async fn session_renewals_reach_leader() {
         renewals,
         [leader, follower].map(|node| (node, vec![SessionId(u128::MAX - 5)]))
     );
+    for node in (1..=3).filter(|node| *node != leader) {
+        cluster.stop(node).await;
+    }
+    let isolated = cluster.raft(leader);
+    eventually("the leader notices the loss", || isolated.live_leader().is_none()).await;
+    assert!(isolated.vouch(vec![SessionId(1)]).await.is_err());
     cluster.stop_all().await;
 }
 
