@@ -115,7 +115,9 @@ impl NodeHub {
     /// has `limit` sessions, or a session with this id.
     pub(crate) fn register(&self, link: Arc<SharedSession>, limit: usize) -> Result<(), Error> {
         let mut links = self.links.write();
-        if links.len() >= limit {
+        // A worker's new session closes its earlier one, so that one must not keep it out.
+        let is_own = |other: &&SessionId| other.with_sequence(0) == link.id.with_sequence(0);
+        if links.len() >= limit && links.keys().filter(is_own).count() != 1 {
             return Err(Error::TooManySessions { limit });
         }
         if links.contains_key(&link.id) {

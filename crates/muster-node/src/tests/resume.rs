@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use muster_core::{Command, DEFAULT_TENANT, JobId, JobState, LEVEL_MAX};
+use muster_core::{Command, DEFAULT_TENANT, JobId, JobState, LEVEL_MAX, SessionId};
 use tokio::time::{Instant, timeout};
 
+use crate::session::SharedSession;
 use crate::testing::{FakeConsensus, class, eventually, output, spec, start};
 use crate::{Error, Node, Reconnect, SessionEnd, SessionHandle, SessionHello, SessionInput, StopReason};
 
@@ -153,4 +154,15 @@ async fn silent_worker_keeps_its_leases_until_it_must_have_stopped() {
     let (worker, _silent) = Worker::start(LEVEL_MAX).await;
     let (waited, crashes) = worker.loss().await;
     assert_eq!((waited.as_secs(), crashes), (13, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_node_admits_one_successor_of_a_session() {
+    let (worker, session) = Worker::start(LEVEL_MAX).await;
+    let is_admitted = |id| {
+        let link = SharedSession::new(id, GRACE, usize::MAX, 1, false);
+        worker.node.context().hub.register(Arc::new(link), 1).is_ok()
+    };
+    let ids = [SessionId(1), session.id.with_sequence(1), session.id.with_sequence(2)];
+    assert_eq!(ids.map(is_admitted), [false, true, false]);
 }
