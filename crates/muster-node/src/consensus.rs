@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use muster_core::{Command, Core, LogIndex, NodeId, Reply, SessionId, Timestamp};
+use muster_core::{Command, Core, JobId, JobRow, LogIndex, Lookup, NodeId, Reply, SessionId, Timestamp};
 use muster_raft::{ProposeError, Raft, Role};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -38,6 +38,8 @@ pub(crate) trait Consensus: Send + Sync + 'static {
     /// Returns the index of the last log entry that this node may have received before it started. See
     /// [`Raft::received_before_start`].
     fn received_before_start(&self) -> LogIndex;
+    /// Returns a finished job, unless it is no longer retained or cannot be read.
+    fn finished_job(&self, id: JobId) -> BoxFuture<'_, Option<Arc<JobRow>>>;
     /// Calls `visit` once with this node's applied state.
     fn with_core(&self, visit: &mut dyn FnMut(&Core));
 }
@@ -84,6 +86,20 @@ impl Consensus for Raft {
 
     fn available_since(&self) -> Option<Instant> {
         Raft::available_since(self)
+    }
+
+    fn finished_job(&self, id: JobId) -> BoxFuture<'_, Option<Arc<JobRow>>> {
+        Box::pin(async move {
+            if let Lookup::Ready(Some(row)) = self.read(|core| core.job(id)) {
+                return Some(row);
+            }
+            let history = self.store().state().clone();
+            let read = tokio::task::spawn_blocking(move || history.history_job(id))
+                .await
+                .ok()?;
+            read.inspect_err(|error| tracing::warn!(job = %id, %error, "could not read a finished job"))
+                .ok()?
+        })
     }
 
     fn has_leader(&self) -> bool {

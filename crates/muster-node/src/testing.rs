@@ -229,6 +229,10 @@ impl Consensus for FakeConsensus {
         Some(self.started)
     }
 
+    fn finished_job(&self, id: JobId) -> BoxFuture<'_, Option<Arc<JobRow>>> {
+        Box::pin(async move { self.job(id) })
+    }
+
     fn has_leader(&self) -> bool {
         !self.disconnected.load(Ordering::SeqCst)
     }

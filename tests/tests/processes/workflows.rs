@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use muster_client::{Context, JobError, JobId, JobState, RawPayload, Worker, WorkflowInfo, WorkflowState};
-use muster_tests::{BackgroundWorker, Cluster, eventually};
+use muster_tests::{BackgroundWorker, Cluster, RawWorker, eventually};
 use serde_json::Value;
 
 const LONG: Duration = Duration::from_secs(40);
@@ -183,4 +183,33 @@ async fn invalid_workflows_are_rejected_and_cancel_stops_all_jobs() {
         (&listed[0]["id"], &listed[0]["state"]),
         (&id.into(), &"cancelled".into())
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn results_that_exceed_the_memory_reach_their_dependants() {
+    const RESULT_BYTES: usize = 250_000;
+    let cluster = Cluster::start_with("\n[raft]\nmemory_limit = \"420MiB\"\n").await;
+    let client = cluster.client().await;
+    let pair = |n| format!("[job.a{n}]\nkind = 'a'\n[job.b{n}]\nkind = 'b'\nafter = ['a{n}']\n");
+    let (file, id) = (cluster.path().join("pairs.toml"), JobId::new());
+    std::fs::write(&file, (0..80).map(pair).collect::<String>()).unwrap();
+    cluster
+        .muster(&format!("workflow run {} --id {id}", file.display()))
+        .await
+        .assert_success();
+    let produce = |_: RawPayload, _: Context| async { Ok(Bytes::from(vec![7; RESULT_BYTES])) };
+    let _producer = BackgroundWorker::run(Worker::builder(&client).raw_handler("a", produce).build().unwrap());
+    eventually("all results are stored", LONG, || async {
+        let workflow = client.workflow(id).await.ok()?;
+        states(&workflow)
+            .iter()
+            .all(|(_, state)| *state != JobState::Blocked)
+            .then_some(())
+    })
+    .await;
+    let mut consumer = RawWorker::open(&cluster.address(1), "default", "b", LONG).await;
+    consumer.credit(80).await;
+    for _ in 0..80 {
+        assert_eq!(consumer.job(LONG).await.parents[0].result.len(), RESULT_BYTES);
+    }
 }

@@ -164,7 +164,7 @@ impl Core {
         self.with_claim(Claim::Derived, admit)
     }
 
-    /// Returns whether a workflow may hold a result in memory for the jobs that depend on it. Otherwise they read it from
+    /// Returns whether a workflow may hold a result in memory for the jobs that depend on it. Otherwise nodes read it from
     /// the history. A small result needs less memory than its finished job has freed.
     pub(crate) fn has_room_for_workflow_result(&self, tenant: TenantId, bytes: u64) -> bool {
         let is_small = bytes <= 256;

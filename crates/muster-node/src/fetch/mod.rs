@@ -24,7 +24,7 @@ use crate::error::Error;
 use crate::metrics;
 use crate::notes::flush_notes_of;
 use crate::propose::{RetryOutcome, propose_with_retries};
-use crate::session::{ReportAck, SessionHello, with_payload};
+use crate::session::{ReportAck, SessionHello, add_omitted_results, message_bytes, with_payload};
 
 /// The timeout for the command that leases jobs to a polling worker to commit and be applied on this node.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -141,13 +141,19 @@ async fn lease(
     let now = context.consensus.clock();
     metrics::waited(leased.iter().map(|job| now.saturating_sub(job.available_at)));
     let source = context.hub.payloads();
+    let mut room = worker
+        .message_bytes_max
+        .saturating_sub(leased.iter().map(message_bytes).sum());
     let loading = leased
         .into_iter()
         .map(|job| with_payload(source.as_ref(), job, worker.message_bytes_max));
     let mut jobs = Vec::new();
     for loaded in futures::future::join_all(loading).await {
         match loaded {
-            Ok(job) => jobs.push(job),
+            Ok(mut job) => {
+                add_omitted_results(&*context.consensus, &mut job, &mut room).await;
+                jobs.push(job);
+            }
             Err(failure) => {
                 report(context, failure, Instant::now() + FETCH_TIMEOUT).await?;
             }

@@ -51,7 +51,7 @@ pub(crate) async fn open_session(
     let reports_max = context.options.session_reports_max;
     let mut link = SharedSession::new(session, ttl, hello.message_bytes_max, reports_max, local);
     link.reconnect_grace = reconnect.map(|reconnect| reconnect.grace.min(ttl));
-    let link = Arc::new(link.fetching_from(context.hub.payloads()));
+    let link = Arc::new(link.fetching_from(context.hub.payloads(), Arc::downgrade(&context.consensus)));
     // Register before proposing, because the entry may be applied before the reply arrives.
     context.hub.register(Arc::clone(&link), context.options.sessions_max)?;
     let registration = Registration {

@@ -199,7 +199,8 @@ impl Outbox {
                 self.too_large.push(next);
                 continue;
             }
-            if next.spec.bytes_to_fetch() > 0 {
+            let lacks_results = next.parents.iter().any(|parent| parent.left_out) && self.fetched != Some(next.lease);
+            if next.spec.bytes_to_fetch() > 0 || lacks_results {
                 self.awaiting_payload.insert(next.lease);
                 self.to_download.push_back(next);
                 continue;

@@ -69,7 +69,7 @@ pub(crate) async fn with_payload(
     }
 }
 
-pub(super) async fn load(source: Option<&PayloadSource>, job: &Assignment) -> Result<Bytes, PayloadFault> {
+async fn load(source: Option<&PayloadSource>, job: &Assignment) -> Result<Bytes, PayloadFault> {
     let loaded = match source {
         Some(source) => source.fetch(job).await,
         None => Err(PayloadFault::Unreachable(
@@ -80,7 +80,7 @@ pub(super) async fn load(source: Option<&PayloadSource>, job: &Assignment) -> Re
 }
 
 /// Returns the report that ends an attempt whose payload could not be loaded.
-pub(super) fn payload_fault_report(job: &Assignment, fault: PayloadFault) -> AttemptReport {
+fn payload_fault_report(job: &Assignment, fault: PayloadFault) -> AttemptReport {
     let error = |message: String| JobError {
         class: "PayloadNotHere".into(),
         message: message.into(),

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use muster_core::{Assignment, AttemptReport, JobId, LeaseId, LogIndex, SessionId};
@@ -18,10 +18,12 @@ use tokio::time::Instant;
 use super::actor::SessionMsg;
 use super::inbox::{Inbox, NextProposal};
 use super::outbox::{Delivery, Held, Outbox};
-use super::payloads::{PayloadSource, load, payload_fault_report};
+use super::parents::add_omitted_results;
+use super::payloads::{PayloadSource, with_payload};
 use super::reconnect::silence_max;
-use super::size::too_large;
+use super::size::{message_bytes, too_large};
 use super::types::{ReportAck, SessionEnd, SessionInput, SessionOutput, Stop, StopReason};
+use crate::consensus::Consensus;
 use crate::mailbox::Mailbox;
 use crate::metrics;
 
@@ -46,6 +48,7 @@ pub(crate) struct SharedSession {
     /// The largest message that the worker accepts.
     message_bytes_max: usize,
     payloads: Option<PayloadSource>,
+    consensus: Option<Weak<dyn Consensus>>,
     /// True if the worker runs inside this node.
     pub local: bool,
     /// The actor that proposes this session's commands to Raft, if one is running.
@@ -86,6 +89,7 @@ impl SharedSession {
             reconnect_grace: None,
             message_bytes_max,
             payloads: None,
+            consensus: None,
             local,
             actor: Mailbox::default(),
             inbox: Mutex::default(),
@@ -107,9 +111,9 @@ impl SharedSession {
         }
     }
 
-    /// Sets the source of payloads that are not stored in the log.
-    pub(crate) fn fetching_from(mut self, payloads: Option<PayloadSource>) -> Self {
-        self.payloads = payloads;
+    /// Sets the sources of the payloads and results that are not in memory.
+    pub(crate) fn fetching_from(mut self, payloads: Option<PayloadSource>, consensus: Weak<dyn Consensus>) -> Self {
+        (self.payloads, self.consensus) = (payloads, Some(consensus));
         self
     }
 
@@ -185,19 +189,18 @@ impl SharedSession {
         }
     }
 
-    /// Downloads a job's payload and queues the job for delivery.
-    async fn fetch(self: Arc<Self>, job: Assignment) {
-        match load(self.payloads.as_ref(), &job).await {
-            Ok(data) => {
-                let spec = Arc::new(job.spec.with_payload_at(data));
-                self.outbox.lock().arrive(Assignment { spec, ..job });
-            }
-            Err(fault) => {
-                if self.outbox.lock().withdraw(job.lease) {
-                    self.end_unsent(
-                        vec![payload_fault_report(&job, fault)],
-                        u64::from(job.spec.options.slots),
-                    );
+    /// Loads a job's payload and its parents' results, and queues the job for delivery.
+    async fn fetch(self: Arc<Self>, mut job: Assignment) {
+        let (lease, slots) = (job.lease, u64::from(job.spec.options.slots));
+        if let Some(consensus) = self.consensus.as_ref().and_then(Weak::upgrade) {
+            let mut room = self.message_bytes_max.saturating_sub(message_bytes(&job));
+            add_omitted_results(&*consensus, &mut job, &mut room).await;
+        }
+        match with_payload(self.payloads.as_ref(), job, self.message_bytes_max).await {
+            Ok(job) => self.outbox.lock().arrive(job),
+            Err(report) => {
+                if self.outbox.lock().withdraw(lease) {
+                    self.end_unsent(vec![report], slots);
                 }
             }
         }
