@@ -13,6 +13,7 @@ use crate::jobs::live::{Job, Persistence, RareFields};
 use crate::jobs::order::NO_ORDER;
 use crate::jobs::prefetch::{PREFETCH_GROUP, PREFETCH_MIN};
 use crate::level::Feature;
+use crate::memory::Claim;
 use crate::protocol::hash::{FixedState, fingerprint};
 use crate::protocol::ids::{JobId, Name};
 use crate::protocol::reply::{Enqueued, Refusal, Reply};
@@ -222,7 +223,7 @@ impl Core {
                 Err(conflict(holder, "idempotency_key"))
             };
         }
-        if !self.is_follow_up(spec) {
+        if self.entry.claim == Claim::New || !(self.is_follow_up(spec) || spec.extends_batch()) {
             self.check_not_suspended(tenant)?;
         }
         spec.check_blob()?;

@@ -74,14 +74,14 @@ impl Core {
     }
 
     /// Returns the bounds that apply to a job, if any. The jobs that fill a quota may be unable to finish without the jobs
-    /// that they create, so only the rate applies to those, and only if their creator can wait for it.
+    /// that they create, so only the rate applies to those, and only if their creator can wait without repeating work.
     fn quota_for(&self, tenant: TenantRef, spec: &JobSpec) -> Option<Quota> {
         let quota = &self.tenants[tenant].row.settings.quota;
         if quota.is_unbounded() {
             return None;
         }
         let is_derived = self.entry.claim != Claim::New && matches!(spec.origin, Origin::Parent | Origin::Event);
-        if is_derived && (spec.parent_step().is_some() || spec.extends_batch()) {
+        if is_derived && spec.parent_step().is_some() {
             return Some(Quota {
                 enqueue_rate: quota.enqueue_rate,
                 ..Quota::default()

@@ -234,10 +234,11 @@ fn cancel_takes_1000_jobs_per_entry_and_spares_others() {
 }
 
 #[test]
-fn loader_extends_its_batch_on_a_full_quota_backlog_and_memory() {
+fn loader_extends_its_batch_despite_limits_and_suspension() {
     let mut bed = running(1);
     (bed.backlog_limit, bed.memory_limit) = (bed.core.backlog_bytes() * 5 / 4, 100);
     bed.jobs_max(1);
+    bed.suspend("default");
     let (loader, mut added) = (bed.row(1), job(2));
     added.put_in_batch(
         loader.spec.batch().unwrap().batch,
