@@ -223,12 +223,12 @@ mod tests {
     }
 
     #[test]
-    fn kind_that_outgrows_the_backlog_waits_until_there_is_room() {
+    fn kind_that_outgrows_the_backlog_waits_for_room_while_other_tenants_continue() {
         let mut bed = running(job(1));
         (bed.backlog_limit, bed.comparisons_left) = (100, 0);
         let mut child = job(0);
         child.payload.data = vec![0; 250_000].into();
-        let children = (2..400).map(|id| JobSpec {
+        let children = (2..420).map(|id| JobSpec {
             id: JobId(id),
             ..child.clone()
         });
@@ -237,6 +237,28 @@ mod tests {
             ReportReply::Accepted(JobState::Succeeded)
         );
         assert!(bed.started().is_empty());
+        bed.set_tenant("quiet", TenantSettings::default());
+        bed.backlog_limit = 1 << 20;
+        for id in [1_000, 1_001] {
+            bed.enqueue(JobSpec {
+                tenant: "quiet".into(),
+                id: JobId(id),
+                ..child.clone()
+            });
+        }
+        child.payload.data = vec![0; 15_000].into();
+        bed.end(
+            1_000,
+            with_children(
+                (1_002..1_006)
+                    .map(|id| JobSpec {
+                        id: JobId(id),
+                        ..child.clone()
+                    })
+                    .collect(),
+            ),
+        );
+        assert_eq!(bed.started(), [1_002, 1_003, 1_004, 1_005]);
         bed.backlog_limit = 1 << 30;
         bed.tick();
         assert!(!bed.started().is_empty());

@@ -82,10 +82,12 @@ impl Core {
         } else {
             0
         };
+        // The running jobs of other tenants can overshoot the pool, so admission reserves a part that they cannot take.
+        let reserved = own.enqueued.min(limit) + limit / 64 + results / 32;
         let room = pool
             .saturating_add(results)
             .saturating_sub(all.growth - own.growth)
-            .max(limit / 64);
+            .max(reserved);
         let allowed = claim.part_of(room);
         if own.growth + wanted <= allowed {
             return Ok(());
