@@ -258,17 +258,24 @@ async fn bulk_replay_runs_only_the_latest_matching_run_of_a_job() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn redrive_command_reports_the_quota_that_it_waits_for() {
+async fn redrive_continues_one_job_at_a_time_on_a_full_quota() {
     let (_server, node) = start().await;
     node.enqueue(vec![json!({ "kind": "post", "maxAttempts": 1 }); 2]).await;
     node.run("post", Some("Broken")).await;
     let environment = [("MUSTER_ADDRESS", node.0.as_str())];
+    node.enqueue([json!({ "kind": "unserved" })]).await;
     muster(&["tenant", "set", "default", "--jobs-max", "1"], &environment)
         .await
         .assert_success();
     muster(&["job", "redrive", "--kind", "post", "--timeout", "3s"], &environment)
         .await
         .assert_failure(&["is waiting: ", "quota"]);
+    eventually("both jobs are redriven", TIMEOUT, async || {
+        node.run("post", None).await;
+        let redrives = node.call("DeadJobService/ListRedrives", json!({})).await;
+        (number(&redrives["redrives"][0]["revived"]) == 2).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

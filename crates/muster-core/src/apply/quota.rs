@@ -81,7 +81,8 @@ impl Core {
             return None;
         }
         let is_derived = self.entry.claim != Claim::New && matches!(spec.origin, Origin::Parent | Origin::Event);
-        if is_derived && spec.parent_step().is_some() {
+        let is_paced_redrive = self.entry.claim == Claim::Derived && spec.origin == Origin::Redrive;
+        if is_paced_redrive || (is_derived && spec.parent_step().is_some()) {
             return Some(Quota {
                 enqueue_rate: quota.enqueue_rate,
                 ..Quota::default()

@@ -33,6 +33,9 @@ impl Core {
         self.yield_unique_key(tenant, &mut spec, from);
         let claim = if self.is_exempt_from_quota(tenant, &spec, Some(from)) {
             Claim::Progress
+        } else if by != 0 && self.is_kind_idle(tenant, &spec) {
+            // The jobs that fill the limits may be waiting for a later job of this bulk redrive.
+            Claim::Derived
         } else {
             Claim::New
         };
@@ -41,6 +44,15 @@ impl Core {
             self.count_redriven(by);
         }
         Ok(enqueued)
+    }
+
+    /// Returns whether no job of the same kind is available or running, so that none is about to make room.
+    fn is_kind_idle(&self, tenant: TenantRef, spec: &JobSpec) -> bool {
+        let kinds = &self.tenants[tenant].kinds;
+        kinds
+            .numbers()
+            .get(&spec.kind)
+            .is_none_or(|kind| kinds[*kind].available + kinds[*kind].running == 0)
     }
 
     /// Enqueues a copy of a finished job as a replay. It is an independent job, so the original is not modified.

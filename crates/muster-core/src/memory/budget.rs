@@ -30,7 +30,7 @@ pub(crate) enum Claim {
     /// Work that has not been accepted yet.
     #[default]
     New,
-    /// Schedule runs, the children of steps, and the diagnostics of accepted jobs.
+    /// Schedule runs, the children of steps, batch extensions, bulk redrives, and the diagnostics of accepted jobs.
     Derived,
     /// The waits of running jobs, and the reservations for their follow-up jobs.
     Wait,
@@ -223,6 +223,7 @@ impl Core {
         let owner = &self.tenants[TenantRef::of(tenant)];
         let (queue, kind) = (owner.queues.get(&spec.queue), owner.kinds.numbers().get(&spec.kind));
         let can_wait = spec.origin == Origin::Schedule
+            || (spec.origin == Origin::Redrive && self.entry.claim == Claim::Derived)
             || queue
                 .zip(kind)
                 .is_some_and(|(queue, kind)| self.queues[*queue].live.available.min(owner.kinds[*kind].available) > 0);
