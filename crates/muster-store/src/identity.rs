@@ -6,10 +6,13 @@ use muster_failpoint::failpoint;
 use serde::{Deserialize, Serialize};
 
 use crate::log::high_water_mark::HighWaterMark;
-use crate::{Error, Result, files};
+use crate::{Error, Result, files, is_read_only};
 
 /// The data directory format that this binary writes. It also reads format 1, which release 0.1 wrote.
 pub const FORMAT: u32 = 2;
+
+/// Added to the format in the file of a read-only copy. Earlier releases would run its jobs, but reject a newer format.
+const READ_ONLY: u32 = 1_000;
 
 const FILE: &str = "identity.json";
 const WHAT: &str = "identity file";
@@ -90,8 +93,10 @@ fn checksum(identity: &Identity) -> String {
 }
 
 pub(crate) fn encode(identity: &Identity) -> Result<Vec<u8>> {
+    let format = identity.format + if is_read_only(identity.cluster) { READ_ONLY } else { 0 };
+    let identity = &Identity { format, ..*identity };
     let text = Text {
-        format: identity.format,
+        format,
         cluster: format!("{:032x}", identity.cluster),
         node: identity.node,
         created: identity.created,
@@ -135,7 +140,16 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Identity> {
     if text.checksum != checksum(&identity) {
         return Err(Error::damaged(WHAT, "its checksum does not match its content"));
     }
-    if format > FORMAT { Err(newer) } else { Ok(identity) }
+    let format = if is_read_only(identity.cluster) {
+        format % READ_ONLY
+    } else {
+        format
+    };
+    if format > FORMAT {
+        Err(newer)
+    } else {
+        Ok(Identity { format, ..identity })
+    }
 }
 
 /// The cluster and node that own a data directory, as determined from the identity file and from the copy of their ids
@@ -204,6 +218,14 @@ mod tests {
     use super::*;
     use crate::log::high_water_mark::Owner;
     use crate::log::record::Vote;
+
+    #[test]
+    fn read_only_copy_has_a_format_that_earlier_releases_reject() {
+        let identity = Identity::new(crate::read_only_id(1), 3);
+        let bytes = encode(&identity).unwrap();
+        assert!(serde_json::from_slice::<Format>(&bytes).unwrap().format > FORMAT);
+        assert_eq!(decode(&bytes).unwrap(), identity);
+    }
 
     #[test]
     fn round_trips_and_rejects_newer_or_truncated_files() {

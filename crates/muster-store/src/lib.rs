@@ -33,6 +33,7 @@ pub mod offline;
 mod options;
 mod probe;
 mod properties;
+mod read_only;
 mod refill;
 mod space;
 mod state;
@@ -55,6 +56,7 @@ pub use crate::log::{AppendDone, EntryKind, LogBounds, LogEntry, LogPosition, Lo
 pub use crate::options::StoreOptions;
 pub use crate::probe::disk_sync_rate;
 pub use crate::properties::DatabaseProperties;
+pub use crate::read_only::{is_read_only, read_only_id};
 pub use crate::refill::DamagedStore;
 pub use crate::space::{Space, SpaceLevel};
 pub use crate::state::{

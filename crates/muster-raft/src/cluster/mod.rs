@@ -3,7 +3,6 @@
 pub(crate) mod bootstrap;
 pub(crate) mod enrol;
 pub(crate) mod join;
-pub(crate) mod read_only;
 pub(crate) mod refill;
 pub(crate) mod rollback_detection;
 pub(crate) mod succession;
