@@ -44,6 +44,7 @@ mod state;
 mod stats;
 mod step;
 mod stream;
+mod survey;
 mod test_context;
 mod test_waits;
 mod thread;

@@ -12,6 +12,7 @@ use super::builder::Worker;
 use super::pool::Pool;
 use super::stats::{Counters, add};
 use super::stream::{self, OpenFailure, Stream, StreamEvent};
+use super::survey::{self, Survey};
 use super::transitions::session::{Effect, Event, State};
 use crate::client::Client;
 use crate::connection::members::jittered;
@@ -41,6 +42,10 @@ struct Session {
 }
 
 impl Session {
+    fn awaits_successor(&self) -> bool {
+        matches!(self.state, State::Retiring | State::Disconnected)
+    }
+
     async fn next(&mut self, number: u64, has_leases: bool) -> (u64, StreamEvent) {
         let event = match (&mut self.handshake, &mut self.stream) {
             (Some(handshake), _) => match handshake.await {
@@ -73,6 +78,8 @@ pub(super) struct Sessions {
     newest: u64,
     has_connected: bool,
     discover_at: Instant,
+    /// Runs alongside the hellos while leases wait to be resumed.
+    survey: Option<Survey>,
 }
 
 impl Sessions {
@@ -91,6 +98,7 @@ impl Sessions {
             newest: 0,
             has_connected: false,
             discover_at: Instant::now(),
+            survey: None,
         }
     }
 
@@ -148,6 +156,14 @@ impl Sessions {
         if !matches!(self.state(self.newest), State::Opening | State::Active) {
             self.open(pool);
         }
+        let has_leases_to_resume = self.hello.resume.is_some()
+            && self
+                .by_number
+                .iter()
+                .any(|(&number, session)| session.awaits_successor() && pool.has_leases_of(number));
+        if has_leases_to_resume != self.survey.is_some() {
+            self.survey = has_leases_to_resume.then(|| survey::start(Arc::clone(self.client.members()), self.ttl));
+        }
         // An application that only runs a worker makes no other calls, so it discovers new nodes here.
         if self.discover_at <= now
             && let Some(stream) = self.active()
@@ -184,11 +200,28 @@ impl Sessions {
 
     /// Waits for an event on any session. [`Self::maintain`] must be called first, so that a session exists. Cancel-safe.
     pub(super) async fn next(&mut self, has_leases: bool) -> (u64, StreamEvent) {
-        let mut events = Vec::new();
-        for (&number, session) in &mut self.by_number {
-            events.push(Box::pin(session.next(number, has_leases)));
+        loop {
+            let mut events = Vec::new();
+            for (&number, session) in &mut self.by_number {
+                events.push(Box::pin(session.next(number, has_leases)));
+            }
+            let next_event = async move { select_all(events).await.0 };
+            let leaderless_at = tokio::select! {
+                biased;
+                Some(at) = survey::leaderless_at(self.survey.as_mut()) => at,
+                event = next_event => return event,
+            };
+            self.extend_leases(leaderless_at);
         }
-        select_all(events).await.0
+    }
+
+    fn extend_leases(&mut self, valid_at: Instant) {
+        for session in self.by_number.values_mut().filter(|session| session.awaits_successor()) {
+            match &mut session.stream {
+                Some(stream) => stream.pulse.record_alive(valid_at),
+                None => session.deadline = session.deadline.max(Some(valid_at + self.ttl)),
+            }
+        }
     }
 
     pub(super) fn on_opened(&mut self, number: u64, stream: Stream, pool: &mut Pool) {
@@ -232,14 +265,6 @@ impl Sessions {
         let members = self.client.members();
         if self.opened_at.elapsed() >= self.resume_timeout {
             self.resume_timeout = (2 * self.resume_timeout).min(members.timing().attempt.max(RESUME_TIMEOUT));
-        }
-        if let Some(at) = failure.leaderless_at {
-            for session in self.by_number.values_mut() {
-                match &mut session.stream {
-                    Some(stream) => stream.pulse.record_alive(at),
-                    None => session.deadline = session.deadline.max(Some(at + self.ttl)),
-                }
-            }
         }
         match failure.attempt {
             Attempt::Rejected(reason) => Err(final_error(reason, false)),
@@ -316,7 +341,10 @@ impl Sessions {
                 }
                 Effect::CloseStream => session.deadline = session.stream.take().map(|stream| stream.leases_until()),
                 Effect::LoseLeases => pool.lose_leases(number),
-                Effect::StartGrace => session.deadline = Some(Instant::now() + self.reconnect_grace.min(ttl)),
+                Effect::StartGrace => {
+                    let grace_end = Instant::now() + self.reconnect_grace.min(ttl);
+                    session.deadline = session.deadline.map(|deadline| deadline.min(grace_end));
+                }
                 Effect::MoveLeases => pool.move_leases(number),
             }
         }

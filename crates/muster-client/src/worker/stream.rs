@@ -50,8 +50,6 @@ pub(super) enum StreamEvent {
 pub(super) struct OpenFailure {
     pub(super) address: String,
     pub(super) attempt: Attempt,
-    /// Set if the cluster was found to have no leader at this time, so that it could not revoke any lease.
-    pub(super) leaderless_at: Option<Instant>,
 }
 
 /// Opens a worker session on the leader, or on another node if the leader is unknown or is being avoided. `delay`
@@ -65,23 +63,16 @@ pub(super) async fn open(
     let members = client.members();
     let pick = members.pick();
     tokio::time::sleep(delay.unwrap_or(pick.wait)).await;
-    let (first, asked_at) = (pick.address, Instant::now());
+    let first = pick.address;
     let status = connect_within(limit, &first, members.refresh(&first)).await;
-    let status = status.map_err(|attempt| OpenFailure {
+    status.map_err(|attempt| OpenFailure {
         address: first.clone(),
         attempt,
-        leaderless_at: None,
     })?;
-    let mut leaderless_at = None;
-    if let Some(limit) = limit.filter(|_| status.node_id != 0 && status.leader_id == 0) {
-        let elsewhere = tokio::time::timeout(limit, members.other_member_knows_leader(&first)).await;
-        leaderless_at = (elsewhere != Ok(true)).then_some(asked_at);
-    }
     let address = members.pick().address;
     let failure = |attempt| OpenFailure {
         address: address.clone(),
         attempt,
-        leaderless_at,
     };
     let channel = connect_within(limit, &address, members.channel(&address))
         .await

@@ -204,6 +204,34 @@ impl Members {
         }
     }
 
+    /// Requests the status of all nodes at once. Returns true if a node responds within `limit` and none knows a leader.
+    #[cfg(feature = "worker")]
+    pub(crate) async fn is_leaderless(&self, limit: Duration) -> bool {
+        let mut requests = Vec::new();
+        for address in self.addresses() {
+            requests.push(Box::pin(self.knows_leader(address, limit)));
+        }
+        let responses = futures_util::future::join_all(requests).await;
+        responses.contains(&Some(false)) && !responses.contains(&Some(true))
+    }
+
+    /// Returns whether a node knows a leader, or `None` without its status. A node that does not respond within `limit`
+    /// is avoided. The request uses a new connection, because a proxy may have tied the cached one to a frozen node.
+    #[cfg(feature = "worker")]
+    async fn knows_leader(&self, address: String, limit: Duration) -> Option<bool> {
+        let request = async {
+            let (channel, _) = self.dial(&address).await.ok()?;
+            self.get_status(channel).await.ok()
+        };
+        let Ok(status) = tokio::time::timeout(limit, request).await else {
+            self.avoid(&address, 2 * limit);
+            return None;
+        };
+        let status = status?;
+        self.learn(&address, &status);
+        Some(status.leader_id != 0)
+    }
+
     /// If a refresh is due, fetches the membership in the background and probes the discovered addresses that look
     /// unreachable.
     pub(crate) fn refresh_if_due(self: &Arc<Self>) {
