@@ -39,7 +39,7 @@ impl Node {
         self.health.has_failed.load(Ordering::Relaxed)
     }
 
-    /// Returns true if the relay's role did not permit a call.
+    /// Returns true if the relay's role did not permit a call, or the cluster is a read-only copy.
     pub(crate) fn was_denied(&self) -> bool {
         self.health.was_denied.load(Ordering::Relaxed)
     }
@@ -124,14 +124,14 @@ impl Health {
                 Outcome::Rejected(failure)
             }
             _ if failure.reason == "TENANT_SUSPENDED" => Outcome::Deferred(failure),
+            _ if code == Code::PermissionDenied || failure.reason == "READ_ONLY" => {
+                self.was_denied.store(true, Ordering::Relaxed);
+                Outcome::Deferred(failure)
+            }
             Code::InvalidArgument | Code::NotFound | Code::AlreadyExists | Code::FailedPrecondition => {
                 Outcome::Rejected(failure)
             }
             Code::ResourceExhausted => Outcome::Deferred(failure),
-            Code::PermissionDenied => {
-                self.was_denied.store(true, Ordering::Relaxed);
-                Outcome::Deferred(failure)
-            }
             _ => {
                 self.has_failed.store(true, Ordering::Relaxed);
                 if matches!(code, Code::Unavailable | Code::Unauthenticated) {
@@ -180,6 +180,7 @@ mod tests {
             (Code::ResourceExhausted, "BACKLOG_FULL", "Deferred", false),
             (Code::ResourceExhausted, "DISK_FULL", "Deferred", false),
             (Code::PermissionDenied, "NOT_PERMITTED", "Deferred", false),
+            (Code::FailedPrecondition, "READ_ONLY", "Deferred", false),
             (Code::Unauthenticated, "KEY_EXPIRED", "Deferred", true),
             (Code::Unavailable, "NOT_DONE", "Deferred", true),
             (Code::DeadlineExceeded, "OUTCOME_UNKNOWN", "Unknown", true),
@@ -189,6 +190,8 @@ mod tests {
             let outcome = format!("{:?}", health.classify(code, Failure::new(reason, ""), false));
             assert!(outcome.starts_with(expected), "{outcome}");
             assert_eq!(health.has_failed.load(Ordering::Relaxed), reconnects, "{reason}");
+            let yields = matches!(reason, "NOT_PERMITTED" | "READ_ONLY");
+            assert_eq!(health.was_denied.load(Ordering::Relaxed), yields, "{reason}");
             // Without Muster's error details, the same status could come from a proxy.
             assert!(matches!(
                 health.call_outcome(&Status::new(code, "")),

@@ -123,7 +123,7 @@ impl Relay {
                     let node = Node::new(connection);
                     self.relay_to(session, &node).await?;
                     if self.should_offer_lock(&node) {
-                        deactivate(session, "its role does not permit enqueueing").await?;
+                        deactivate(session, "its role or a read-only cluster does not permit enqueueing").await?;
                         is_active = false;
                         self.next_offer = Instant::now() + OFFER_INTERVAL;
                         self.stop.run_until_cancelled(sleep(OFFER)).await;
