@@ -200,13 +200,30 @@ def test_rule_34_status_response_does_not_hide_a_silent_stream(node, connect, co
     assert lists(node.next_session().hello, *running)
 
 
-def test_rule_34_job_outlives_the_grace_while_there_is_no_leader(node, connect):
-    grace = 4
-    worker, old = connect(reconnect_grace=grace)
-    running = worker.start(old, do("sleep", 1_250 * grace))
-    node.status.leader_id, node.hello.always = 0, NO_LEADER
+@pytest.mark.parametrize("fault", [BAD_GATEWAY, Loss.SILENCE], ids=["killed", "frozen"])
+def test_rule_34_job_outlives_the_grace_while_there_is_no_leader(node, peer, connect, fault):
+    grace = 5
+    worker, old = connect(f"{node.address},{peer.address}", reconnect_grace=grace)
+    running = worker.start(old, do("sleep", 1_200 * grace))
+    election_timeout = worker.start(old, do("sleep", 1_500))
+    # The surviving node delays every hello, and still names the lost leader at first.
+    node.get_status.always = node.hello.always = fault
+    peer.hello.always = Loss.SILENCE
     old.close()
+    worker.event("ended", election_timeout)
+    peer.status.leader_id = 0
     assert worker.event("ended", running)["stop"] is None
+
+
+def test_rule_34_grace_does_not_extend_the_deadline_of_a_silent_session(node, connect):
+    node.session_ttl = SHORT_TTL
+    worker, old = connect()
+    old.shows_life, node.hello.always = False, NO_LEADER
+    running = worker.start(old, do("sleep", 1_400 * SHORT_TTL))
+    # The worker tries to move after half of the TTL.
+    await_hellos(node, 1)
+    node.disconnect()
+    assert worker.event("ended", running)["stop"] == "lease_lost"
 
 
 def test_rule_34_unanswered_hello_does_not_use_up_the_lease(node, connect):

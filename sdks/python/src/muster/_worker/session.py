@@ -95,8 +95,8 @@ class Session:
         return max(self.alive_at, self._surveyed_at) + min(self.ttl / 6, _SURVEY_SECONDS_MAX)
 
     def start_grace(self, grace: float) -> None:
-        """Sets the deadline to the end of the grace, even if that is earlier."""
-        self.alive_at = time.monotonic() + min(grace, self.ttl) - self.ttl
+        """Moves the deadline to the end of the grace, if that is earlier."""
+        self.alive_at = min(self.alive_at, time.monotonic() + grace - self.ttl)
 
     def survey(self) -> None:
         """Extends the deadline if the cluster has no leader, because it then neither resumes nor revokes leases."""

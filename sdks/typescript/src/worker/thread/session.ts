@@ -84,9 +84,9 @@ export class Session {
     return this.#aliveAt + this.#ttl;
   }
 
-  /** Makes the leases last until the end of the grace, even if that is earlier. */
+  /** Moves the deadline to the end of the grace, if that is earlier. */
   startGrace(): void {
-    this.#aliveAt = now() + Math.min(this.config.reconnectGrace, this.#ttl) - this.#ttl;
+    this.#aliveAt = Math.min(this.#aliveAt, now() + this.config.reconnectGrace - this.#ttl);
   }
 
   /** Makes the stream ask its owner for a frame. */
