@@ -37,6 +37,8 @@ class Envelope:
 
 app = muster.App()
 NAMED, CLEARED = Patch(name="Ada"), Patch(Email=None)
+# Describes the argument `value=NAMED`.
+ENTRY_OF_0_4 = "99e77d89eJyrVtIrS8wpTVWyqlbSVbKKVkrNTczMUYqtrQUAbf4IaQ=="
 
 
 @app.job("update")
@@ -168,6 +170,49 @@ def test_payload_bytes_do_not_change_by_default(caplog):
     assert caplog.text.count("set unset_in_payload=True") == 1
 
 
+@app.job("update_both")
+def update_both(first: Patch, second: Patch, fail: bool = False) -> list[list[str]]:
+    if fail:
+        raise muster.Permanent("rejected")
+    return [sorted(patch.model_fields_set) for patch in (first, second)]
+
+
+def test_merge_preserves_the_unset_fields_of_unchanged_arguments(cluster, queue, tmp_path):
+    app.configure(address=cluster.address, timeout=TIMEOUT, attempt_timeout=TIMEOUT)
+    with WorkerProcess(tmp_path, "-q", queue, target="test_unset:app", MUSTER_ADDRESS=cluster.address):
+        first = Patch(name="é\0", extra=[2**70, 1e-7])
+        dead = update_both.using(queue=queue).enqueue(first, NAMED, fail=True).wait(TIMEOUT)
+        [group] = [group for group in cluster.json("dead", "groups") if group["kind"] == update_both.kind]
+        cluster.cli("dead", "redrive", "--group", group["group"], "--merge", '{"fail":false,"second":{"Email":"a"}}')
+        [redriven] = [each for each in app.list_jobs(queue=queue) if each.enqueued_at > dead.enqueued_at]
+        assert app.handle(redriven.id).result(TIMEOUT) == [["extra", "name"], ["email", "name"]]
+
+
+@pytest.mark.parametrize(("name", "fields"), [("Ada", {"name"}), ("Zoe", {"name", "email"})])
+@pytest.mark.parametrize("entry", [ENTRY_OF_0_4, None], ids=["0.4", "current"])
+def test_worker_warns_only_about_a_changed_argument(caplog, entry, name, fields):
+    app, job, received = define(Patch)
+    metadata = {_unset.KEY: entry or job.prepare(NAMED)._spec.metadata[_unset.KEY]}
+    testing.run(app, muster.NewJob("echo", {"value": {"name": name, "Email": None}}, metadata=metadata))
+    assert received[0].model_fields_set == fields
+    assert ("argument 'value'" in caplog.text) == (name == "Zoe")
+
+
+def test_argument_checksums_do_not_displace_the_entry():
+    app, job, received = define(Patch, metadata={"x": "x" * (1_023 - len(_unset.KEY + ENTRY_OF_0_4))})
+    app.configure(unset_in_payload=False)
+    testing.run(app, job.prepare(NAMED))
+    assert received[0].model_fields_set == {"name"}
+
+
+def test_new_job_warns_once_about_unset_fields(caplog):
+    muster.NewJob("untyped", {"patch": Patch(name="Ada", Email=None, token="")})
+    assert not caplog.text
+    for _ in range(2):
+        muster.NewJob("untyped", {"patches": [Envelope(NAMED)]})
+    assert caplog.text.count("muster.NewJob") == 1
+
+
 def test_corrupt_entry_fails_the_job():
     job = update.prepare(NAMED)
     entry = job._spec.metadata["muster-unset"]
@@ -181,7 +226,7 @@ def test_entry_is_encrypted_with_the_payload(monkeypatch):
     app.configure(keyring=muster.Keyring(json.dumps(vectors["keyring"])), tenant="shop")
     entries = []
     with monkeypatch.context() as patch, testing.record(app):
-        patch.setattr(_unset, "attach", lambda _spec, _value, entry, _extends: entries.append(entry))
+        patch.setattr(_unset, "attach", lambda _spec, value, encrypt, _extends: entries.append(encrypt(value)))
         app.enqueue_many([job.prepare(NAMED)] * 2)
     first, second = entries
     assert first.startswith("encrypted;") and first != second

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import time
 from collections.abc import Callable
@@ -115,7 +116,8 @@ class Connection:
                 codec, call = self.codec(tenant, part.kind), part.idempotency_key or distinction
                 if unset:
                     # The entry contains field names and a checksum of the plain payload.
-                    _unset.attach(part, unset, codec.encrypt_metadata(unset, call), self.config.unset_in_payload)
+                    encrypt = functools.partial(codec.encrypt_metadata, distinction=call)
+                    _unset.attach(part, unset, encrypt, self.config.unset_in_payload)
                 codec.encrypt_payload(part.payload, call)
         return spec
 

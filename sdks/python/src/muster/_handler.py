@@ -109,7 +109,7 @@ class Handler:
             arguments = {} if self.raw else self.decode(payload)
             if arguments and self._model_parameters:
                 unset = context._job.metadata.get(_unset.KEY, "")
-                _unset.restore(payload, arguments, context._codec.decrypt_text(unset))
+                _unset.restore(self.kind, payload, arguments, context._codec.decrypt_text(unset))
         except DecodeError as error:
             raise InvalidPayload(str(error)) from None
         except DecryptionError as error:

@@ -10,7 +10,7 @@ from typing import Any, Generic, Literal, TypeAlias, TypedDict
 
 from typing_extensions import TypeVar, Unpack
 
-from . import _compression, _json, _roundtrip
+from . import _compression, _json, _roundtrip, _unset
 from . import _values as check
 from ._errors import InvalidArgument
 from ._proto import jobs_pb2 as pb
@@ -285,6 +285,7 @@ class NewJob(Generic[R]):
         self._spec = build_spec(kind, options)
         self._spec.payload.CopyFrom(build_payload(payload, content_type, bool(options.get("compress"))))
         self._result_type: Any = Any
+        _unset.warn_if_lost(kind, payload)
 
     @classmethod
     def _from_template(cls, template: pb.JobSpec, payload: pb.Payload, result_type: Any) -> NewJob[R]:

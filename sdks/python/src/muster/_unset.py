@@ -9,6 +9,9 @@ digits, followed by a tree in JSON, deflated and in base64. Each node of the tre
 - For a collection or the values of a dictionary, a list of `[count, node]` for each run of equal nodes.
 - `null` for a value without differences.
 
+If the metadata has room, the root also has `=`, which maps each of its other keys to the CRC-32 of that argument's
+JSON. These checksums identify the arguments that a redrive has not changed.
+
 With `unset_in_payload`, a value that exceeds the metadata limits follows the payload's JSON instead, as whitespace that
 other readers ignore. Each whitespace character is one base-4 digit of the value's bytes. This is optional because the
 cluster recognises a duplicate by its payload bytes, and release 0.4 sends no such whitespace.
@@ -17,12 +20,15 @@ cluster recognises a duplicate by its payload bytes, and release 0.4 sends no su
 from __future__ import annotations
 
 import base64
+import contextlib
 import functools
 import itertools
+import json
 import logging
+import sys
 import zlib
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from . import _json
@@ -35,6 +41,9 @@ from ._values import PAIRS_BYTES_MAX, PAIRS_MAX
 
 KEY = "muster-unset"
 
+_CHECKSUM_DIGITS = 8
+_ARGUMENT_CHECKSUMS = "="
+_INVALID_TREE = (zlib.error, ValueError, TypeError, AttributeError, RecursionError)
 _SCALARS = (str, int, float, type(None))
 _WHITESPACE = b" \t\n\r"
 _BYTE_AS_WHITESPACE = [bytes(digits) for digits in itertools.product(_WHITESPACE, repeat=4)]
@@ -48,16 +57,37 @@ def describe(payload: bytes, sent: dict[str, Any], received: dict[str, Any]) -> 
         raise InvalidArgument("arguments", "are nested too deeply") from None
     if not tree:
         return ""
-    return _checksum(payload) + base64.b64encode(zlib.compress(_json.encode("arguments", tree))).decode()
+    tree[_ARGUMENT_CHECKSUMS] = _argument_checksums(payload, tree)
+    return _checksum(payload) + _encode_tree(tree)
 
 
-def attach(spec: pb.JobSpec, value: str, entry: str, may_extend_payload: bool) -> None:
-    """Adds the value to a job whose payload is not yet encrypted. `entry` is its form for the metadata."""
+def _encode_tree(tree: dict[str, Any]) -> str:
+    return base64.b64encode(zlib.compress(_json.encode("arguments", tree))).decode()
+
+
+def _decode_tree(value: str) -> tuple[dict[str, Any], dict[str, str]]:
+    """Returns the nodes and the checksums of the arguments."""
+    tree = _json.parse(zlib.decompress(base64.b64decode(value[_CHECKSUM_DIGITS:])))
+    return tree, tree.pop(_ARGUMENT_CHECKSUMS, {})
+
+
+def _fits(spec: pb.JobSpec, entry: str) -> bool:
     stored = {**spec.metadata, KEY: entry}
     if spec.tags:
         stored["tags"] = ",".join(filter(None, [stored.get("tags"), *spec.tags]))
     size = sum(len(name.encode()) + len(item.encode()) for name, item in stored.items())
-    if len(stored) <= PAIRS_MAX and size <= PAIRS_BYTES_MAX:
+    return len(stored) <= PAIRS_MAX and size <= PAIRS_BYTES_MAX
+
+
+def attach(spec: pb.JobSpec, value: str, encrypt: Callable[[str], str], may_extend_payload: bool) -> None:
+    """Adds the value to a job whose payload is not yet encrypted. `encrypt` returns its form for the metadata."""
+    if not _fits(spec, entry := encrypt(value)):
+        # An entry that the caller copied from another job may be unreadable.
+        with contextlib.suppress(*_INVALID_TREE):
+            nodes, _ = _decode_tree(value)
+            value = value[:_CHECKSUM_DIGITS] + _encode_tree(nodes)
+            entry = encrypt(value)
+    if _fits(spec, entry):
         spec.metadata[KEY] = entry
     elif not may_extend_payload:
         _warn(spec.kind)
@@ -78,6 +108,30 @@ def _warn(kind: str) -> None:
     )
 
 
+def warn_if_lost(kind: str, payload: object) -> None:
+    """Warns about unset fields in a payload without a job definition, whose decoded form is unknown."""
+    pending: list[Any] = [payload] if "pydantic" in sys.modules else []
+    seen: set[int] = set()
+    while pending:
+        value = pending.pop()
+        if isinstance(value, _SCALARS) or id(value) in seen:
+            continue
+        seen.add(id(value))
+        if is_model(value) and type(value).model_fields.keys() - value.model_fields_set:
+            _warn_without_definition(kind)
+            return
+        pending += _items(_public_fields(value) or value)
+
+
+@functools.lru_cache(maxsize=1024)
+def _warn_without_definition(kind: str) -> None:
+    logging.getLogger("muster").warning(
+        "The handler of %r will see every field of its models as set, because muster.NewJob sends the defaults of "
+        "unset fields; use the job's prepare(), or pass model_dump(mode='json') with or without exclude_unset=True",
+        kind,
+    )
+
+
 def _to_whitespace(value: str) -> bytes:
     return b"".join(_BYTE_AS_WHITESPACE[byte] for byte in value.encode())
 
@@ -94,15 +148,39 @@ def hide(metadata: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in metadata.items() if name != KEY}
 
 
-def restore(payload: bytes, arguments: dict[str, Any], value: str) -> None:
-    """Corrects the decoded models in place. Does nothing if a redrive has replaced the payload."""
+def restore(kind: str, payload: bytes, arguments: dict[str, Any], value: str) -> None:
+    """Corrects the decoded models in place, except in arguments that a redrive has changed."""
     if not value:
         payload, value = _split_payload(payload)
-    if value and value.startswith(checksum := _checksum(payload)):
-        try:
-            _apply_to_fields(arguments, _json.parse(zlib.decompress(base64.b64decode(value[len(checksum) :]))))
-        except (zlib.error, ValueError, TypeError, AttributeError, RecursionError) as error:
+    if not value:
+        return
+    is_original = value.startswith(_checksum(payload))
+    try:
+        nodes, checksums = _decode_tree(value)
+        if not is_original:
+            _drop_changed_arguments(kind, payload, nodes, checksums)
+        _apply_to_fields(arguments, nodes)
+    except _INVALID_TREE as error:
+        # Otherwise the value may be ordinary trailing whitespace.
+        if is_original:
             raise DecodeError(f"metadata.{KEY}: not a valid description of unset fields: {error}") from None
+
+
+def _drop_changed_arguments(kind: str, payload: bytes, nodes: dict[str, Any], checksums: dict[str, str]) -> None:
+    for key, checksum in _argument_checksums(payload, nodes).items():
+        if checksums.get(key) != checksum:
+            del nodes[key]
+            logging.getLogger("muster").warning(
+                "The handler of %r sees every field in the JSON of argument %r as set, because the payload was changed",
+                kind,
+                key.removeprefix("."),
+            )
+
+
+def _argument_checksums(payload: bytes, nodes: dict[str, Any]) -> dict[str, str]:
+    """Keys are not sorted, because the nodes of a dictionary's values depend on their order."""
+    values = {f".{name}": item for name, item in _json.parse(payload).items()}
+    return {key: _checksum(json.dumps(item).encode()) for key, item in values.items() if key in nodes}
 
 
 def _checksum(payload: bytes) -> str:
