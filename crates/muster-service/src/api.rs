@@ -101,7 +101,7 @@ impl Api {
         self.0.options.payloads.as_ref()
     }
 
-    /// Fails on a read-only copy. Raft rejects its commands, so only effects outside the log need this check.
+    /// Fails on a read-only copy. Raft also rejects its commands, but only after all other checks.
     pub(crate) fn require_writable(&self) -> Result<(), Error> {
         if self.raft().is_read_only() {
             Err(Error::ReadOnly)

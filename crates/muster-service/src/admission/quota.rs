@@ -19,9 +19,9 @@ impl Api {
         deadline: Instant,
         outcomes: &mut [Option<Outcome>],
     ) -> Pending {
-        // Only `apply` knows by how much accepted work may exceed a limit. A read-only copy rejects every proposal.
+        // Only `apply` knows by how much accepted work may exceed a limit.
         let extends_batch = pending.wanted.first().is_some_and(|job| job.spec.extends_batch());
-        if (extends_batch && self.has(Feature::Pacing)) || self.raft().is_read_only() {
+        if extends_batch && self.has(Feature::Pacing) {
             return pending;
         }
         // Use the node's clock, because the state machine's time advances only with log entries, and there may be none

@@ -95,7 +95,11 @@ async fn read_only_copy_serves_reads_and_has_no_effects() {
             assert!(error.to_string().contains("read-only"), "{error}");
         }
     }
-    for line in ["backup create", &format!("job cancel {}", stored.id)] {
+    for line in [
+        "backup create",
+        "job enqueue call --tenant newer",
+        &format!("job cancel {}", stored.id),
+    ] {
         copy.muster(line).await.assert_failure(&["read-only"]);
     }
     let fetched = call_json(

@@ -81,6 +81,8 @@ impl Api {
         grouping: Grouping,
         amend: impl Fn(usize, &mut JobSpec),
     ) -> Result<Vec<Outcome>, Error> {
+        // The errors of a copy, such as an unknown tenant, must not be mistaken for those of its source.
+        self.require_writable()?;
         let all_or_nothing = grouping == Grouping::Atomic;
         if all_or_nothing {
             check_one_owner(&jobs, &caller.tenant)?;
