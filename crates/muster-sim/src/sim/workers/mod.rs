@@ -592,7 +592,7 @@ mod tests {
     use muster_core::Precaution;
 
     use super::*;
-    use crate::sim::script::{Options, Script};
+    use crate::sim::script::{Mode, Options, Script};
 
     #[test]
     fn idle_worker_confirms_suspect_without_delay() {
