@@ -14,6 +14,8 @@ from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
 
+from conformance_generated import Interpreter
+
 import muster
 
 app = muster.App(timeout=int(os.environ["CONFORMANCE_TIMEOUT"]))
@@ -189,6 +191,13 @@ class Script:
 @app.job("durable")
 def durable(script: list[dict[str, Any]]) -> list[Any]:
     return list(map(Script().run, script))
+
+
+@app.job("generated")
+async def generated(program: dict[str, Any], items: set[str], limiter: str, trap_file: str) -> Any:
+    interpreter = Interpreter(items, limiter, trap_file, generated, emit)
+    interpreter.trace("run")
+    return await interpreter.run(program, None)
 
 
 def work() -> None:
