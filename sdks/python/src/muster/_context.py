@@ -84,8 +84,18 @@ class Context(Waits):
         self._children_bytes = 0
         self._payload: tuple[bytes, str] | None = None
         self._wakeup: threading.Event | None = None
-        #: Why the attempt must stop, or `None`. A timeout appears as `lease_lost`.
-        self.stop_reason: StopReason | None = None
+        self._stop_reason: StopReason | None = None
+
+    @property
+    def stop_reason(self) -> StopReason | None:
+        """Why the attempt must stop, or `None`. A timeout appears as `lease_lost`."""
+        if (reason := self._stop_reason) and not self._steps.enclosing_steps():
+            self._steps.latch.observe()
+        return reason
+
+    @stop_reason.setter
+    def stop_reason(self, reason: StopReason | None) -> None:
+        self._stop_reason = reason
 
     @property
     def id(self) -> str:
@@ -216,8 +226,8 @@ class Context(Waits):
         return self._payload
 
     def _stop(self, reason: StopReason) -> None:
-        if self.stop_reason is None or reason == "lease_lost":
-            self.stop_reason = reason
+        if self._stop_reason is None or reason == "lease_lost":
+            self._stop_reason = reason
         if self._wakeup:
             self._wakeup.set()
         if self._step_state:
@@ -225,7 +235,7 @@ class Context(Waits):
 
     def raise_if_stopped(self) -> None:
         """Raises `Stopped` if the job was cancelled, its lease was lost, or the worker is shutting down."""
-        if self.stop_reason:
+        if self._stop_reason:
             raise Stopped(self.stop_reason)
 
     def sleep(self, duration: Duration) -> None:
@@ -327,6 +337,10 @@ class Context(Waits):
         steps = self._steps
         with steps.using((check.text("name", name, 128, 1), 0), jobs_pb2.STEP_TYPE_FUNCTION) as is_new:
             if is_new:
+                if stopped := steps.latch.reject((name, 0)):
+                    # A loop that retries the step must not block the event loop.
+                    await asyncio.sleep(0)
+                    raise stopped
                 with steps.running_function(name):
                     try:
                         result = function()
@@ -337,7 +351,7 @@ class Context(Waits):
                             raise
                         await arun(steps.keep_error(name, error))
                     else:
-                        await arun(steps.keep_result(name, result, type))
+                        await steps.akeep_result(name, result, type)
             if name in steps.results:
                 return steps.result(name, type)
         steps.raise_failure([steps.records[name, 0]])

@@ -64,13 +64,20 @@ def execute(app: App, handler: Handler, context: Context) -> Any:
 
 def _call(handler: Handler, context: Context) -> Any:
     try:
-        return handler.call(context)
-    except Exception:
+        result = handler.call(context)
         if context._step_state:
+            run(context._step_state.finish())
+        return result
+    except BaseException as error:
+        if context._step_state and _needs_drain(context, error):
             run(context._step_state.suspension.drain())
         raise
     finally:
         context._raise_if_suspended()
+
+
+def _needs_drain(context: Context, error: BaseException) -> bool:
+    return isinstance(error, Exception) or (context._stop_reason is not None and not isinstance(error, GeneratorExit))
 
 
 async def aexecute(app: App, handler: Handler, context: Context) -> Any:
@@ -81,9 +88,12 @@ async def aexecute(app: App, handler: Handler, context: Context) -> Any:
                 _enter_middleware(app, context, stack)
             context._task = asyncio.current_task()
             try:
-                return await handler.call(context)
-            except Exception:
+                result = await handler.call(context)
                 if context._step_state:
+                    await arun(context._step_state.finish())
+                return result
+            except BaseException as error:
+                if context._step_state and _needs_drain(context, error):
                     await arun(context._step_state.suspension.drain())
                 raise
             finally:
@@ -115,7 +125,9 @@ def encode_result(context: Context, result: Any, kind: str, annotation: Any) -> 
 
 
 def success_report(handler: Handler, context: Context, result: Any) -> pb.AttemptReport:
-    """Raises a `Permanent` error if the result cannot be stored."""
+    """Raises a `Permanent` error if the result cannot be stored, or `Stopped` if a stop has reached a step."""
+    if context._step_state:
+        context._step_state.latch.raise_if_set()
     report = pb.AttemptReport(job_id=context.id, fence=context.fence)
     report.succeeded.SetInParent()
     if data := encode_result(context, result, handler.kind, handler.result_type):

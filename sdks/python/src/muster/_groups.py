@@ -92,7 +92,9 @@ class _Group:
 
     def cancel_if_stopped(self) -> None:
         """Cancels an async handler when none of its jobs needs it any longer."""
-        if self._task and all(job.context.stop_reason or job._outcome.done() for job in self.jobs):
+        if self._task and all(job.context._stop_reason or job._outcome.done() for job in self.jobs):
+            for job in self.jobs:
+                job.context._steps.latch.observe()
             self._task.cancel()
 
 
@@ -121,10 +123,10 @@ class GroupHandler:
                         self._forming.pop(key).timer.cancel()
                     raise
                 # Without a new stop reason, the event loop itself is closing.
-                if context.stop_reason == stop_reason:
+                if context._stop_reason == stop_reason:
                     raise
                 # The attempt lasts as long as the handler works on it, so that its retry cannot run at the same time.
-                stop_reason = context.stop_reason
+                stop_reason = context._stop_reason
                 group.cancel_if_stopped()
         result, error, trace = outcome.result()
         if error:

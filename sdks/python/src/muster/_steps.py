@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import contextvars
 import time
@@ -14,8 +15,9 @@ from ._capacity import FULL, call_with_capacity
 from ._compensation import Failure
 from ._errors import NEEDS_DURABLE_FUNCTIONS, ClusterError, InvalidArgument, NotDone, lacks_feature
 from ._info import error_info, job_state, step_type
+from ._latch import StopLatch
 from ._opener import Opener, is_temporary
-from ._ops import Op
+from ._ops import Op, arun
 from ._outcomes import (
     ChildFailed,
     Retry,
@@ -32,6 +34,7 @@ from ._proto import jobs_pb2 as pb
 from ._proto import workers_pb2
 from ._receivers import Receiver
 from ._suspension import StepKey, Suspension, current_task
+from ._unawaited import StepErrors
 
 if TYPE_CHECKING:
     from ._context import Context
@@ -50,6 +53,8 @@ class Steps:
         self._context = context
         job = context._job
         self.suspension = Suspension(context)
+        self.latch = StopLatch(lambda: context._stop_reason)
+        self._errors = StepErrors()
         self._opener = Opener()
         #: The stored results of function steps.
         self.results = {step.name: step.result for step in job.steps}
@@ -98,11 +103,22 @@ class Steps:
                 self._note_compensation(key, stored is None or self._is_early_signal(key))
             self.is_replaying &= stored is not None
             yield stored is None
-        except BaseException:
+        except BaseException as error:
+            self.latch.interrupt(key)
+            if type == pb.STEP_TYPE_FUNCTION and isinstance(error, Exception):
+                self._errors.add(name, error, self.suspension.has_returned)
             # The handler may catch the error and try the step again.
             if not number:
                 del self._used[name]
             raise
+        self.latch.complete(key)
+        self._errors.discard(name)
+
+    def finish(self) -> Op[None]:
+        """After the handler has returned, waits for its unawaited steps. Raises if the attempt must not succeed."""
+        yield from self.suspension.finish()
+        self.latch.raise_if_set()
+        self._errors.raise_unobserved()
 
     def _note_compensation(self, key: StepKey, is_new: bool) -> None:
         position = None if is_new else self._recorded_position(key)
@@ -163,6 +179,16 @@ class Steps:
         yield from self._keep(name, data, None)
         self.results[name] = data
 
+    async def akeep_result(self, name: str, result: object, type: Any) -> None:
+        """Stores the result even if a stop cancels the task meanwhile, because the function has had its effect."""
+        try:
+            await arun(self.keep_result(name, result, type))
+        except asyncio.CancelledError:
+            if self._context._stop_reason in ("cancelled", "shutdown"):
+                with contextlib.suppress(Exception):
+                    await arun(self.keep_result(name, result, type))
+            raise
+
     def keep_error(self, name: str, exception: Exception) -> Op[None]:
         error = exception_error(exception, self._context._codec)
         yield from self._keep(name, bytes(_REJECTED_RESULT_BYTES), error)
@@ -176,7 +202,8 @@ class Steps:
             job_id=context.id, fence=context.fence, step={"name": name, "result": result}, error=failure
         )
         try:
-            yield from call_with_capacity(context, request, workers_pb2.KeepStepResponse)
+            with self.suspension.storing():
+                yield from call_with_capacity(context, request, workers_pb2.KeepStepResponse)
         except NotDone as error:
             if failure and (lacks_feature(error) or str(len(result)) in error.message):
                 raise NotDone(NEEDS_DURABLE_FUNCTIONS, error.code, error.reason) from None
@@ -294,8 +321,11 @@ class Steps:
                 yield from self.suspension.wait(pending, len(keys) - count)
             if signals and self._may_be_cancelled_before(signals):
                 yield from self.suspension.give_way()
-        except GeneratorExit:
-            self._cancelled_signals.update(signals)
+        except BaseException as error:
+            for key in keys:
+                self.latch.interrupt(key)
+            if isinstance(error, GeneratorExit):
+                self._cancelled_signals.update(signals)
             raise
 
     def _may_be_cancelled_before(self, signals: Sequence[StepKey]) -> bool:
@@ -342,6 +372,8 @@ class Steps:
             else StepFailed(record.name, error_type, message)
         )
         self._uncompensated[failure] = Failure(context, failure, failed)
+        if record.type == pb.STEP_TYPE_FUNCTION:
+            self._errors.add(record.name, failure, self.suspension.has_returned)
         # An earlier run that opened a wait after this failure has already given it time to reach the handler.
         if not any(0 < record.position < other.opened_position for other in context._job.timeline):
             self.suspension.note_failure()

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, InvalidStateError, wait
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
 
 from ._ops import Branch, Op
 from ._outcomes import StepNotKept, Stopped, Suspended
@@ -32,7 +33,7 @@ _SETTLE_THREAD_SECONDS = 0.05
 _FAILURE_SECONDS = 2
 # How long an async handler has to exit after `Suspended` was raised in one of its other tasks or threads.
 _UNWIND_SECONDS = 5
-# How long before its timeout a failed attempt stops waiting for steps, so that its own error is reported.
+# How long before its timeout an attempt stops waiting for steps, so that the handler's own outcome is reported.
 _REPORT_SECONDS = 1
 
 _BLOCKS_LOOP = (
@@ -92,6 +93,8 @@ class Suspension:
         self.lock = threading.RLock()
         # The thread of each step function or call that is in flight.
         self._in_flight: list[int] = []
+        # The thread of each call that is storing the outcome of a function.
+        self._storing: list[int] = []
         self._activity = 0
         self._waiters: list[_Waiter] = []
         self._has_threads = False
@@ -99,6 +102,8 @@ class Suspension:
         self._failures: dict[object, float] = {}
         # The handler's task or thread, once the handler has raised an exception.
         self._failed_branch: object = None
+        # The same, once the handler has returned.
+        self._returned_branch: object = None
         self._drain_wakeup: Future[None] = Future()
         self._unwind_timer: asyncio.TimerHandle | None = None
         #: The attempt's report, once it has been decided. Nothing that the handler does can change it.
@@ -114,24 +119,56 @@ class Suspension:
                 handler.get_loop().call_soon_threadsafe(self._start_unwind_timer)
             raise Suspended(f"job {self._context.id} continues later")
         if self._failed_branch not in (None, current_branch()) and not self._context._steps.enclosing_steps():
-            # asyncio logs every other exception of a task that is no longer awaited.
-            raise asyncio.CancelledError if current_task() else Stopped("the handler has failed")
+            _end_branch("the handler has failed")
+
+    @property
+    def has_returned(self) -> bool:
+        return self._returned_branch is not None
 
     def drain(self) -> Op[None]:
-        """After the handler has failed, lets the steps in flight finish, and ends other branches at their next call."""
-        context, task = self._context, current_task()
-        # A sync handler's own event loop is no longer running, so the steps on that loop cannot finish.
-        ignored_thread = None if task else threading.get_ident()
+        """After the handler has failed, lets the steps in flight finish, and ends other branches at their next call.
+
+        After a stop, it waits only for the results that are being stored.
+        """
         with self.lock:
             self._failed_branch = current_branch()
             self.wake()
+        yield from self._wait_for(lambda: self._storing if self._context._stop_reason else self._in_flight)
+
+    def finish(self) -> Op[None]:
+        """After the handler has returned, lets other branches run their step functions, and ends those that wait."""
+        with self.lock:
+            self._returned_branch = current_branch()
+            self.wake()
+        activity = None
+        while activity != self._activity:
+            if not (yield from self._wait_for(lambda: self._in_flight)):
+                self._context.raise_if_stopped()
+                message = "Job %s abandons an unawaited step, because the attempt is about to time out"
+                return logging.getLogger("muster").warning(message, self._context.id)
+            activity = self._activity
+            yield Branch(lambda: None, self._let_tasks_start)
+
+    async def _let_tasks_start(self) -> None:
+        try:
+            await asyncio.sleep(0)
+        except asyncio.CancelledError:
+            # A stop that reaches no step must not discard the handler's result.
+            if not self._context._stop_reason:
+                raise
+
+    def _wait_for(self, calls: Callable[[], list[int]]) -> Op[bool]:
+        """Returns whether these calls have finished before the lease was lost or the attempt was about to time out."""
+        # A sync handler's own event loop is no longer running, so the steps on that loop cannot finish.
+        context, ignored_thread = self._context, None if current_task() else threading.get_ident()
         while True:
             with self.lock:
+                if all(thread == ignored_thread for thread in calls()):
+                    return True
                 self._drain_wakeup = Future()
                 timeout = None if (left := context.time_left) is None else left - _REPORT_SECONDS
-                is_idle = all(thread == ignored_thread for thread in self._in_flight)
-                if is_idle or context.stop_reason or (timeout is not None and timeout <= 0):
-                    return
+                if context._stop_reason == "lease_lost" or (timeout is not None and timeout <= 0):
+                    return False
             yield _wait_until_done(self._drain_wakeup, timeout)
 
     def _start_unwind_timer(self) -> None:
@@ -170,8 +207,19 @@ class Suspension:
             with self.lock:
                 self._in_flight.remove(thread)
                 self._activity += 1
-                if not self._in_flight or self._failed_branch:
+                if not self._in_flight or self._failed_branch or self.has_returned:
                     self.wake()
+
+    @contextlib.contextmanager
+    def storing(self) -> Iterator[None]:
+        """Covers the last part of `in_flight`, for which even a stopped attempt waits."""
+        with self.lock:
+            self._storing.append(thread := threading.get_ident())
+        try:
+            yield
+        finally:
+            with self.lock:
+                self._storing.remove(thread)
 
     def wake(self) -> None:
         """Makes each waiting branch check its steps again."""
@@ -191,6 +239,8 @@ class Suspension:
             while True:
                 with self.lock:
                     self.raise_if_decided()
+                    if self._returned_branch not in (None, current_branch()):
+                        _end_branch("the handler has returned")
                     delay = max(self._failures.values(), default=0) - time.monotonic()
                     if settled_at == self._activity and not self._in_flight and delay <= 0:
                         self._suspend_if_all_wait()
@@ -243,6 +293,11 @@ class Suspension:
         self.error = self._context._steps.lost_follow_up_error()
         self.report = report
         self.wake()
+
+
+def _end_branch(reason: str) -> NoReturn:
+    # asyncio logs every other exception of a task that is no longer awaited.
+    raise asyncio.CancelledError if current_task() else Stopped(reason)
 
 
 def _wait_until_done(future: Future[None], timeout: float | None) -> Branch:

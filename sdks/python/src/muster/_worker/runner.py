@@ -200,6 +200,9 @@ class Runner:
         self._submit(blocking, coroutines)
         for stop in frame.stops:
             if stopped := self.outbox.running.get(stop.fence):
+                if stop.fence in self._started and not stopped._is_grouped:
+                    # The handler receives `CancelledError`, so its next step must not raise the cancellation again.
+                    stopped._steps.latch.observe()
                 stopped._stop(_STOP_REASONS[stop.reason])
                 self._loop.call_soon_threadsafe(self._cancel_task, stop.fence)
 

@@ -175,7 +175,11 @@ class Execution:
         logging.getLogger().addHandler(capture)
         try:
             yield
-        except (Exception, Stopped, Suspended) as error:
+        except BaseException as error:
+            # A `TaskGroup` wraps `Stopped` in a group.
+            is_wrapped_stop = type(error).__name__ == "BaseExceptionGroup" and self._context._steps.latch.is_set
+            if not (isinstance(error, Exception | Stopped | Suspended) or is_wrapped_stop):
+                raise
             self.exception, self.report = error, failure_report(self._context, error)
         finally:
             logging.getLogger().removeHandler(capture)
