@@ -99,7 +99,7 @@ def test_result_is_stored_if_a_stop_cancels_its_request(monkeypatch):
     call = _steps.call_with_capacity
 
     def slow_call(job, *arguments):
-        if not job._stop_reason:
+        if not job.stop_reason:
             job._stop("shutdown")
             job._task.cancel()
         for _ in range(20):

@@ -15,7 +15,7 @@ from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
-from . import _models
+from . import _models, _sets
 from ._annotations import (
     COLLECTIONS,
     MAPPINGS,
@@ -158,6 +158,9 @@ def _convert(field: str, value: Any, annotation: Any) -> Any:
         elements = element_types(origin, arguments, len(value))
         require(len(elements) == len(value))
         items = (convert(f"{field}[{at}]", item, elements[at]) for at, item in enumerate(value))
+        if COLLECTIONS.get(origin) in (set, frozenset):
+            listed = list(items)
+            return _sets.ordered(COLLECTIONS[origin](listed), listed)
         return COLLECTIONS[origin](items) if origin in COLLECTIONS else origin(*items)
     elif origin in MAPPINGS:
         require(isinstance(value, dict))

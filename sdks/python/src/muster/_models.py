@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import itertools
 import json
 import typing
 from typing import Any
 
+from . import _sets
 from ._annotations import COLLECTIONS, MAPPINGS, UNIONS, element_types, field_types, is_named_tuple, is_record, unwrap
 
 
@@ -21,6 +23,10 @@ def is_model(value: Any) -> bool:
 
 def models_in(annotation: Any) -> list[Any]:
     """Returns the model classes that can occur in a value with this annotation, at any depth."""
+    return list(filter(is_model_class, _annotations_in(annotation)))
+
+
+def _annotations_in(annotation: Any) -> list[Any]:
     seen: list[Any] = []
     pending = [annotation]
     while pending:
@@ -34,12 +40,46 @@ def models_in(annotation: Any) -> list[Any]:
             pending += [field.annotation for field in origin.model_fields.values()]
         elif is_record(origin) or is_named_tuple(origin):
             pending += field_types(origin, ()).values()
-    return [current for current in seen if is_model_class(current)]
+    return seen
 
 
 def validate(model: Any, value: Any) -> Any:
     """Creates a model from parsed JSON whose keys are either validation aliases or serialisation aliases."""
-    return model.model_validate_json(json.dumps(_rename(value, model) if _needs_renaming(model) else value))
+    instance = model.model_validate_json(json.dumps(_rename(value, model) if _needs_renaming(model) else value))
+    return _order_sets(instance, value) if _has_sets(model) else instance
+
+
+@functools.lru_cache(maxsize=1_024)
+def _has_sets(model: Any) -> bool:
+    origins = (typing.get_origin(annotation) or annotation for annotation in _annotations_in(model))
+    return any(isinstance(origin, type) and COLLECTIONS.get(origin) in (set, frozenset) for origin in origins)
+
+
+def _order_sets(value: Any, payload: Any, ancestors: tuple[int, ...] = ()) -> Any:
+    """Gives the sets in a validated value a stable order. `payload` is the value's JSON, as far as it is known."""
+    # A validator can create a cycle.
+    if isinstance(value, str | int | float | type) or id(value) in ancestors:
+        return value
+    order = functools.partial(_order_sets, ancestors=(*ancestors, id(value)))
+    members = payload if isinstance(payload, dict) else {}
+    if type(value) in (set, frozenset):
+        return _sets.ordered(value, _sets.in_payload_order((order(item, None) for item in value), payload))
+    if type(value) in (list, tuple) or is_named_tuple(type(value)):
+        elements = itertools.chain(payload if isinstance(payload, list) else (), itertools.repeat(None))
+        return getattr(value, "_make", type(value))(map(order, value, elements))
+    if is_model(value):
+        members = {"root": payload} if value.__pydantic_root_model__ else members
+        for name, field in type(value).model_fields.items():
+            if name in vars(value):
+                vars(value)[name] = order(vars(value)[name], members.get(_written_key(name, field)))
+    elif dataclasses.is_dataclass(value):
+        for name in (field.name for field in dataclasses.fields(value) if field.init):
+            object.__setattr__(value, name, order(getattr(value, name), members.get(name)))
+    elif isinstance(value, dict):
+        for key, item in value.items():
+            if (ordered := order(item, members.get(str(key)))) is not item:
+                value[key] = ordered
+    return value
 
 
 @functools.lru_cache(maxsize=1_024)
