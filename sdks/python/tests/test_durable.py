@@ -827,3 +827,19 @@ def test_step_is_resent_after_an_outage_that_exceeds_the_timeout(app):
         return workers_pb2.KeepStepResponse()
 
     assert run_with(app, lambda job: job.step("pay", lambda: None), respond).HasField("succeeded")
+
+
+def test_undecodable_stored_result_is_retryable(app):
+    stored = [{"name": "weigh", "result": b"{}"}]
+    failed = run_once(app, lambda job: job.step("weigh", dict, type=Box), steps=stored).failed
+    assert (getattr(failed.error, "class"), failed.not_retryable) == ("StepUnreadable", False)
+
+
+def test_each_version_of_a_kind_can_have_its_own_handler(app):
+    new = app.job("order", version=3)(lambda: "new")
+    app.job("order")(lambda: "old")
+    results = [testing.run(app, new.using(version=version).prepare()).result for version in (1, 2, 3)]
+    assert (results, app._versions("order")) == (["old", "new", "new"], (1, 3))
+    app.job("order", versions=(5, 5))(lambda: None)
+    with pytest.raises(muster.InvalidArgument, match="none for version 4"):
+        app._versions("order")

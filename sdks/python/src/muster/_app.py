@@ -101,7 +101,8 @@ class App(Client):
 
     def __init__(self, **settings: Unpack[Settings]) -> None:
         super().__init__(**settings)
-        self._handlers: dict[str, Handler] = {}
+        # The handlers of each kind, ordered by their highest version.
+        self._handlers: dict[str, list[Handler]] = {}
         self._middleware: list[Callable[[Context], contextlib.AbstractContextManager[None]]] = []
         self._resources: list[Resource[Any]] = []
         self._schedules: dict[str, tuple[NewJob[Any], ScheduleOptions]] = {}
@@ -112,7 +113,8 @@ class App(Client):
         """Defines a job with default options.
 
         With `isolate`, each attempt has a process to itself, which is killed when the attempt times out.
-        `versions` is the range of schema versions that the handler accepts (default: 1 to `version`).
+        `versions` is the range of schema versions that the handler accepts (default: 1 to `version`). If several
+        handlers of a kind accept a job's version, the one whose range ends first runs the job.
         """
         build_spec(kind, options)
 
@@ -135,16 +137,28 @@ class App(Client):
         return define
 
     def _register(self, handler: Handler) -> Handler:
-        if handler.kind in self._handlers:
-            raise InvalidArgument("kind", f"{handler.kind!r} already has a handler")
-        self._handlers[handler.kind] = handler
+        others, highest = self._handlers.get(handler.kind, []), handler.versions[1]
+        if any(other.versions[1] == highest or other.kind == "*" for other in others):
+            raise InvalidArgument("kind", f"{handler.kind!r} already has a handler for these versions")
+        self._handlers[handler.kind] = sorted([*others, handler], key=lambda each: each.versions[1])
         return handler
 
     def _find_handler(self, kind: str, version: int) -> Handler | None:
-        handler = self._handlers.get(kind)
-        if handler and handler.versions[0] <= (version or 1) <= handler.versions[1]:
-            return handler
-        return self._handlers.get("*", handler)
+        handler = None
+        for handler in self._handlers.get(kind, ()):
+            if handler.versions[0] <= (version or 1) <= handler.versions[1]:
+                return handler
+        return self._handlers["*"][0] if "*" in self._handlers else handler
+
+    def _versions(self, kind: str) -> tuple[int, int]:
+        """A worker announces one range of versions per kind, so its handlers must cover that range without gaps."""
+        (lowest, highest), *others = sorted(handler.versions for handler in self._handlers[kind])
+        for low, high in others:
+            if low > highest + 1:
+                problem = f"{kind!r} has handlers for versions {highest} and {low}, but none for version {highest + 1}"
+                raise InvalidArgument("versions", problem)
+            highest = max(highest, high)
+        return lowest, highest
 
     def middleware(self, function: Middleware) -> Middleware:
         """Registers a generator that wraps every attempt, like a context manager. The first one is outermost."""

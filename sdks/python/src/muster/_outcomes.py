@@ -159,7 +159,14 @@ class CheckpointTooLarge(Permanent):
 
 
 class StepUnreadable(Permanent):
-    """A step's result cannot be serialised, or does not have the expected type."""
+    """A step's result cannot be serialised."""
+
+
+def undecodable_step(message: str) -> Exception:
+    """Returns the error for a stored result of an unexpected type. It is retryable, so that a rollback repairs it."""
+    error = Retry(message)
+    setattr(error, ERROR_CLASS, StepUnreadable.__name__)
+    return error
 
 
 class StepNotKept(Permanent):

@@ -28,6 +28,7 @@ from ._outcomes import (
     exception_error,
     is_postponement,
     job_error,
+    undecodable_step,
     unwrap,
 )
 from ._proto import jobs_pb2 as pb
@@ -218,7 +219,7 @@ class Steps:
         try:
             return _json.decode(f"step {name!r}", self._context._codec.decrypt_result(self.results[name]), type)
         except ValueError as error:
-            raise StepUnreadable(str(error)) from None
+            raise undecodable_step(str(error)) from None
 
     def open(self, key: StepKey, type: pb.StepType, build: Callable[[], workers_pb2.NewStep]) -> Op[None]:
         """Opens a wait unless the job has it already."""

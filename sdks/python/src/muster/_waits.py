@@ -13,7 +13,7 @@ from ._errors import DecodeError, InvalidArgument
 from ._info import Event
 from ._ops import Op, awaitable, blocking
 from ._options import NewJob, forbid
-from ._outcomes import StepNotKept, StepUnreadable
+from ._outcomes import StepNotKept, undecodable_step
 from ._proto import jobs_pb2 as pb
 from ._proto import workers_pb2
 from ._suspension import StepKey
@@ -149,7 +149,7 @@ class Waits:
             try:
                 return cast(T, _results.decode(data, job._result_type))
             except DecodeError as error:
-                raise StepUnreadable(f"step {name!r}: {error}") from None
+                raise undecodable_step(f"step {name!r}: {error}") from None
 
         key = yield from self._open(name, pb.STEP_TYPE_CHILD, wait)
         child = ChildHandle(context, key, decode)

@@ -86,7 +86,7 @@ class Supervisor:
 
     def run(self) -> None:
         try:
-            isolation = {handler.isolate for handler in self._app._handlers.values()}
+            isolation = {handler.isolate for handlers in self._app._handlers.values() for handler in handlers}
             self._processes.maintain(self._plan.processes if False in isolation else 0, True in isolation)
             while self._step(time.monotonic()):
                 self._handle_events()

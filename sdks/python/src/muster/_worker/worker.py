@@ -133,9 +133,9 @@ class Worker:
 
     def _plan_for(self, app: App) -> Plan:
         self._plan.hello.ClearField("kinds")
-        for handler in app._handlers.values():
-            low, high = handler.versions
-            self._plan.hello.kinds.add(kind=handler.kind, min_version=low, max_version=high)
+        for kind in app._handlers:
+            low, high = app._versions(kind)
+            self._plan.hello.kinds.add(kind=kind, min_version=low, max_version=high)
         return self._plan
 
     def stop(self) -> None:
