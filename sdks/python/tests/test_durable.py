@@ -209,8 +209,8 @@ def test_group_handler_cannot_wait(app, pack):
         testing.run(app, pack.prepare(1))
 
 
-def test_child_result_of_another_type_fails_the_job(app, pack):
-    with pytest.raises(muster.Permanent, match="step 'a': result: expected Box"):
+def test_child_result_of_another_type_fails_the_attempt(app, pack):
+    with pytest.raises(muster.Retry, match="step 'a': result: expected Box"):
         run(app, lambda job: job.call("a", pack.prepare(1)), children={"a": "text"})
 
 
