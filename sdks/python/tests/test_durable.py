@@ -843,3 +843,14 @@ def test_each_version_of_a_kind_can_have_its_own_handler(app):
     app.job("order", versions=(5, 5))(lambda: None)
     with pytest.raises(muster.InvalidArgument, match="none for version 4"):
         app._versions("order")
+
+
+def test_delay_of_an_existing_child_may_turn_negative(app, pack):
+    delays = iter([60, -1])
+
+    def handler(job):
+        job.call("pack", pack.using(delay=next(delays)).prepare(1))
+        with pytest.raises(muster.InvalidArgument, match="delay"):
+            pack.using(delay=-1)
+
+    assert run(app, handler, children={"pack": Box(1)}).started["pack"].delay == 60

@@ -11,8 +11,11 @@ import numbers
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterable
+from datetime import date
+from datetime import time as time_of_day
 from decimal import Decimal
 from typing import Any, Literal, Protocol, TypeAlias, TypeVar, cast, overload
+from uuid import UUID
 
 from . import _json, _producer, _roundtrip, _tracing, _unset
 from . import _values as check
@@ -35,6 +38,9 @@ from ._waits import Waits
 T = TypeVar("T")
 
 StopReason: TypeAlias = Literal["cancelled", "lease_lost", "shutdown"]
+
+# Without `type`, a step returns these results as strings.
+_Text: TypeAlias = Decimal | UUID | date | time_of_day
 
 # The limit on a checkpoint, after encryption.
 _CHECKPOINT_BYTES_MAX = 64 << 10
@@ -294,7 +300,13 @@ class Context(Waits):
         state: T = _json.decode("checkpoint", data, type) if data else default
         return state
 
-    def step(self, name: str, function: Callable[[], T], *, type: Any = Any, record_errors: bool = False) -> T:
+    @overload
+    def step(self, name: str, function: Callable[[], _Text], *, record_errors: bool = False) -> str: ...
+
+    @overload
+    def step(self, name: str, function: Callable[[], T], *, type: Any = Any, record_errors: bool = False) -> T: ...
+
+    def step(self, name: str, function: Callable[[], Any], *, type: Any = Any, record_errors: bool = False) -> Any:
         """Runs `function` unless an earlier attempt completed this step, and stores its result durably.
 
         The result is returned as decoded from JSON, so that every attempt sees the same value. Pass `type` to
@@ -317,8 +329,13 @@ class Context(Waits):
                     else:
                         run(steps.keep_result(name, result, type))
             if name in steps.results:
-                return cast(T, steps.result(name, type))
+                return steps.result(name, type)
         steps.raise_failure([steps.records[name, 0]])
+
+    @overload
+    async def astep(
+        self, name: str, function: Callable[[], _Text | Awaitable[_Text]], *, record_errors: bool = False
+    ) -> str: ...
 
     @overload
     async def astep(

@@ -190,6 +190,20 @@ def _wrapped(expected: type) -> Callable[[str, Any], Any]:
     return lambda field, value: check.instance(field, value, expected)._message
 
 
+def _delay(field: str, value: Duration) -> Any:
+    try:
+        return check.duration(field, value)
+    except InvalidArgument:
+        # That module imports this one.
+        from ._context import CURRENT
+
+        # A delay such as `due - now` turns negative in a replay, which ignores the options of an existing child.
+        context = CURRENT.get()
+        if context and context._steps.has_child_to_replay():
+            return check.duration(field, max(0, check.seconds(field, value, -check.DECADE)))
+        raise
+
+
 # For each option: its field in JobSpec, and the function that validates and converts it.
 _FIELDS: dict[str, tuple[str, Callable[[str, Any], Any]]] = {
     "id": ("id", check.identifier),
@@ -198,7 +212,7 @@ _FIELDS: dict[str, tuple[str, Callable[[str, Any], Any]]] = {
     "queue": ("queue", check.name),
     "version": ("schema_version", _limited(check.integer, 1, 2**32 - 1)),
     "priority": ("priority", lambda field, value: check.choice(field, value, _PRIORITIES)),
-    "delay": ("delay", check.duration),
+    "delay": ("delay", _delay),
     "run_at": ("run_at", check.timestamp),
     "max_attempts": ("max_attempts", _limited(check.integer, 1, 1_000)),
     "max_crashes": ("max_crashes", _limited(check.integer, 1, 100)),

@@ -152,6 +152,9 @@ class Steps:
             finally:
                 _FUNCTIONS.reset(token)
 
+    def has_child_to_replay(self) -> bool:
+        return any(record.child_id and record.name not in self._used for record in self._context._job.timeline)
+
     def enclosing_steps(self) -> list[str]:
         """Returns the names of the steps whose functions the caller is in."""
         return [name for steps, name in _FUNCTIONS.get() if steps is self]
