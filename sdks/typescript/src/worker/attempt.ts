@@ -24,6 +24,7 @@ import type { DurableCalls, ReceivedEvent, StepOptions } from "./steps/api.js";
 import { CheckpointGuard } from "./steps/checkpoints.js";
 import { Steps } from "./steps/steps.js";
 import { Waits } from "./steps/waits.js";
+import { StopSignal } from "./stop-signal.js";
 import { CHECKPOINT_LIMIT, encodeValue, RESULT_LIMIT, sealValue } from "./values.js";
 
 const LINE_BYTES_MAX = 4 << 10;
@@ -55,7 +56,7 @@ export class Attempt<State> implements JobContext<State> {
   readonly #scope: Scope;
   readonly #host: Host;
   readonly #layers = new Layers();
-  #controller: AbortController | undefined;
+  #controller: StopSignal | undefined;
   #stopped: JobStopped | undefined;
   #finished = false;
   #steps: Steps | undefined;
@@ -125,9 +126,19 @@ export class Attempt<State> implements JobContext<State> {
 
   /** Created on demand, because an AbortController costs more than the rest of a short attempt. */
   get signal(): AbortSignal {
-    this.#controller ??= new AbortController();
+    if (!this.#controller) {
+      this.#controller = new StopSignal(
+        () => this.#isInStep,
+        () => this.#useSteps().latch.observe(),
+      );
+      if (this.#steps) this.#controller.trackSteps();
+    }
     if (this.#stopped) this.#controller.abort(this.#stopped);
     return this.#controller.signal;
+  }
+
+  get #isInStep(): boolean {
+    return this.#steps?.functions.caller !== undefined;
   }
 
   get parents(): Record<string, ParentResult> {
@@ -158,7 +169,9 @@ export class Attempt<State> implements JobContext<State> {
 
   readonly throwIfStopped = (): void => {
     this.#host.poll();
-    if (this.#stopped) throw this.#stopped;
+    if (!this.#stopped) return;
+    if (!this.#isInStep) this.#useSteps().latch.observe();
+    throw this.#stopped;
   };
 
   readonly timeLeft = (): number => Math.max(0, this.#job.deadline - now());
@@ -278,7 +291,7 @@ export class Attempt<State> implements JobContext<State> {
     // A lost lease overrides the other reasons, because nothing that the handler does afterwards is recorded.
     if (!this.#stopped || reason === "leaseLost") this.#stopped = new JobStopped(reason);
     this.#controller?.abort(this.#stopped);
-    if (reason === "leaseLost") this.#steps?.leaseLost(this.#stopped);
+    this.#steps?.stopped(this.#stopped);
   }
 
   /** The outcome of this attempt if its process exits with this error. */
@@ -347,7 +360,9 @@ export class Attempt<State> implements JobContext<State> {
       if (layer) return layer(this, () => this.#enter(index + 1, registration, middleware));
       try {
         const input = this.#input(registration.job);
-        return await registration.handler((input instanceof Promise ? await input : input) as never, this);
+        const output = await registration.handler((input instanceof Promise ? await input : input) as never, this);
+        if (this.#steps) await this.#steps.finish();
+        return output;
       } finally {
         // A branch that the handler has left behind must not suspend the job while the middleware finishes.
         this.#steps?.branches.discardWaiters();
@@ -383,15 +398,14 @@ export class Attempt<State> implements JobContext<State> {
   }
 
   #useSteps(): Steps {
-    return (this.#steps ??= new Steps({
+    if (this.#steps) return this.#steps;
+    this.#controller?.trackSteps();
+    return (this.#steps = new Steps({
       job: this.#job,
       scope: this.#scope,
-      lostLease: () => {
-        this.#host.poll();
-        return this.#stopped?.reason === "leaseLost" ? this.#stopped : undefined;
-      },
+      poll: () => this.#host.poll(),
       reconnectGrace: this.#host.reconnectGrace,
-      isStopped: () => this.stopped,
+      stop: () => this.#stopped,
       stopSignal: () => this.signal,
       timeLeft: this.timeLeft,
       heartbeat: this.heartbeat,

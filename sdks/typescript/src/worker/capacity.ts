@@ -53,7 +53,7 @@ export async function callWithCapacity<M extends DescMethod>(
 
 /** Sends heartbeats during the delay. Throws `JobStopped` if the attempt must stop. */
 async function wait(owner: StepOwner, delay: number): Promise<void> {
-  for (const end = now() + delay; now() < end && !owner.isStopped();) {
+  for (const end = now() + delay; now() < end && !owner.stop();) {
     owner.heartbeat();
     await pause(Math.max(1, Math.min(end - now(), HEARTBEAT_INTERVAL)));
   }

@@ -48,6 +48,11 @@ export class Branches {
 
   constructor(private readonly owner: BranchesOwner) {}
 
+  /** The pending steps that any branch is waiting for. */
+  get awaited(): StepIdJson[] {
+    return this.#suspension().steps;
+  }
+
   /** Runs work that must finish before the job is suspended. */
   async track<T>(work: () => Promise<T>): Promise<T> {
     this.#inFlight++;

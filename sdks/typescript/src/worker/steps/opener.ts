@@ -5,11 +5,13 @@ import { InvalidArgumentError, needsUpgrade, NotDoneError, RequestError } from "
 import { SECOND } from "../../core/time.js";
 import type { StepIdJson } from "../../gen/muster/v1/jobs_pb.js";
 import { type NewStepJson, WorkerService } from "../../gen/muster/v1/workers_pb.js";
-import { Permanent, Snooze } from "../outcome.js";
+import { JobStopped, Permanent, Snooze } from "../outcome.js";
 import type { Branches } from "./branches.js";
 import { notKept, rejected } from "./errors.js";
 import type { Journal } from "./journal.js";
+import type { StopLatch } from "./latch.js";
 import type { StepOwner } from "./owner.js";
+import { ignoreUnhandledStops } from "./unawaited.js";
 
 const BATCH_STEPS_MAX = 100;
 /** A batch ends with the child whose payload reaches this total. */
@@ -63,6 +65,7 @@ export class Opener {
     private readonly owner: StepOwner,
     private readonly journal: Journal,
     private readonly branches: Branches,
+    private readonly latch: StopLatch,
   ) {}
 
   add(opening: Opening, wait: NewWait): void {
@@ -109,8 +112,14 @@ export class Opener {
     const [first] = batch;
     if (!first || this.branches.interruption) return;
     const { job, scope } = this.owner;
-    const lost = this.owner.lostLease();
-    if (lost) return this.branches.interrupt(lost);
+    this.owner.poll();
+    const stop = this.latch.rejection;
+    if (stop?.reason === "leaseLost") return this.branches.interrupt(stop);
+    if (stop) {
+      ignoreUnhandledStops();
+      for (const { opening } of [...batch, ...this.#queue.splice(0)]) this.#fail(opening, stop);
+      return;
+    }
     const request = {
       jobId: job.id,
       fence: String(job.fence),
@@ -122,7 +131,10 @@ export class Opener {
       const options = { failIfFull: true, extraTime: this.owner.reconnectGrace };
       const { steps = [] } = await scope.call(WorkerService.method.openSteps, request, options);
       this.journal.merge(steps);
-      for (const { opening } of batch) opening.unopened = false;
+      for (const { opening } of batch) {
+        opening.unopened = false;
+        this.latch.complete(opening.id);
+      }
     } catch (error) {
       if (batch.length > 1 && concernsSteps(error)) {
         // Separate requests identify the rejected step, and let a single child exceed a full quota.
@@ -139,7 +151,8 @@ export class Opener {
 
   #fail(opening: Opening, error: unknown): void {
     opening.failure = { error };
-    this.#failed.push(opening);
+    if (error instanceof JobStopped) this.latch.interrupt(opening.id);
+    else this.#failed.push(opening);
     if (!opening.id.signalNumber) this.journal.release(opening.id.name ?? "");
   }
 }

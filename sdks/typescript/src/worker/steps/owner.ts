@@ -1,4 +1,5 @@
 import type { Scope } from "../../client/scope.js";
+import type { JobStopped } from "../outcome.js";
 import type { StartedJob } from "../start.js";
 import type { BranchesOwner } from "./branches.js";
 import type { CheckpointGuard } from "./checkpoints.js";
@@ -9,10 +10,10 @@ export interface StepOwner extends Pick<BranchesOwner, "ended" | "calledLate"> {
   readonly scope: Scope;
   /** Milliseconds for which the lease outlives a broken connection. Its calls are retried for that much longer. */
   readonly reconnectGrace: number | undefined;
-  /** The attempt's `JobStopped` if its lease is lost. */
-  lostLease(): Error | undefined;
-  /** Whether the handler has been asked to stop, for any reason. */
-  isStopped(): boolean;
+  /** Delivers pending stop requests without returning to the event loop. */
+  poll(): void;
+  /** Defined once the handler has been asked to stop. */
+  stop(): JobStopped | undefined;
   /** The signal that aborts when the handler is asked to stop. */
   stopSignal(): AbortSignal;
   /** Milliseconds until the attempt times out. */

@@ -7,7 +7,7 @@ import { type AnyJob, checkDefinition } from "../../client/job.js";
 import * as check from "../../core/check.js";
 import { traceWait } from "../../core/tracing.js";
 import type { StepIdJson, StepRecordJson, StepTypeJson } from "../../gen/muster/v1/jobs_pb.js";
-import { Permanent } from "../outcome.js";
+import { JobStopped, Permanent } from "../outcome.js";
 import type { ChildOptions, ChildWait, ExpectOptions, ReceiveOptions, Wait } from "./api.js";
 import type { Suspension } from "./branches.js";
 import { checked, notKept, unreadable } from "./errors.js";
@@ -195,6 +195,7 @@ export class Waits {
     for (const entry of entries) entry.observed = true;
     await this.#steps.branches.wait(() => this.#blockedOn(entries, need));
     const failure = entries.find((entry) => entry.failure)?.failure;
+    if (failure?.error instanceof JobStopped) this.#steps.latch.observe();
     if (failure) throw failure.error;
   }
 
