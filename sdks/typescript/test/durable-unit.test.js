@@ -397,7 +397,7 @@ test("misuse fails the job with a clear error", async () => {
     [(job) => job.race([]), /^permanent StepNotKept: waits: expected 1 to/],
     [(job) => job.step("a", () => job.call("b", child)), /^permanent StepNotKept: The function of a step cannot wait/],
     [(job) => job.step("a", () => "x".repeat(256 << 10)), /^permanent StepNotKept: .*the limit is 262144/],
-    [(job) => job.call("a", child), /^permanent StepUnreadable: .*expected number/, { childResults: { a: "text" } }],
+    [(job) => job.call("a", child), /^failed StepUnreadable: .*expected number/, { childResults: { a: "text" } }],
     [endless, /^permanent StepNotKept: .*at most 1000 steps/],
     [grouped, /^permanent StepNotKept: A group handler cannot wait/],
   ]) {

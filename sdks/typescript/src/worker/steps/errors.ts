@@ -62,9 +62,9 @@ export function rejected(summary: string, error: unknown, needsUpgrade: boolean)
   return notKept(permanent ? Permanent : Retry, message);
 }
 
-/** The error for a stored result or payload that cannot be decrypted, parsed or validated. */
+/** The error for a stored result or payload that cannot be decrypted, parsed or validated. A rollback may repair it. */
 export function unreadable(name: string, error: unknown): unknown {
   const message = `The result of step "${name}" cannot be read: ${messageOf(error)}`;
   if (error instanceof DecryptionError) return workerError(Retry, "StepEncrypted", message);
-  return error instanceof InvalidArgumentError ? workerError(Permanent, "StepUnreadable", message) : error;
+  return error instanceof InvalidArgumentError ? workerError(Retry, "StepUnreadable", message) : error;
 }
