@@ -26,7 +26,7 @@ for (const reason of ["shutdown", "leaseLost", "cancel"]) {
       Promise.allSettled([
         job.step("slow", () => setTimeout(1e6, null, { signal: job.signal }), { recordErrors: true }),
         job.step("fast", () => job.stop(reason)),
-      ]);
+      ]).then(nothing);
     await check(handler, "cancelled", ["fast"]);
   });
 
