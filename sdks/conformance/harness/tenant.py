@@ -31,13 +31,18 @@ class Tenant:
 
     def enqueue(self, *script: Operation) -> str:
         """Enqueues a `durable` job with one attempt, so that a suspension that counts as a failure is noticed."""
-        spec = pb.JobSpec(kind="durable", payload=json_payload({"script": script}), max_attempts=1)
+        return self.submit(pb.JobSpec(kind="durable", payload=json_payload({"script": script}), max_attempts=1))
+
+    def submit(self, spec: pb.JobSpec) -> str:
         return self._call("Job", pb.EnqueueRequest(job=spec), pb.EnqueueResponse).job.id
 
-    def signal(self, job_id: str, name: str, payload: object) -> None:
-        self._call(
-            "Job", pb.SignalJobRequest(id=job_id, name=name, payload=json_payload(payload)), pb.SignalJobResponse
-        )
+    def signal(self, job_id: str, name: str, payload: object, signal_id: str = "") -> None:
+        request = pb.SignalJobRequest(id=job_id, name=name, payload=json_payload(payload), signal_id=signal_id)
+        self._call("Job", request, pb.SignalJobResponse)
+
+    def cancel(self, job_id: str, revoke: bool) -> None:
+        """With `revoke`, a running job has no grace period and loses its lease."""
+        self._call("Job", pb.CancelJobRequest(id=job_id, grace={} if revoke else None), pb.CancelJobResponse)
 
     def publish(self, name: str, key: str, payload: object) -> None:
         request = events_pb2.PublishEventRequest(name=name, key=key, payload=json_payload(payload))

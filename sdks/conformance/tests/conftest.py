@@ -5,6 +5,7 @@ import json
 import os
 import shlex
 
+import grpc
 import pytest
 
 from harness.jobs import TENANT
@@ -13,11 +14,19 @@ from harness.program import Program
 from harness.vectors import VECTORS
 from muster_harness import TIMEOUT, Cluster
 
+# The constructs and checks of generated programs for which the clients give no guarantee.
+UNSUPPORTED = "completed,first,limit,order,sleep"
+
 
 def pytest_addoption(parser):
     parser.addoption("--program", action="append", default=[], metavar="NAME=COMMAND", help="a client's test program")
     parser.addoption("--outage", type=float, default=60, metavar="SECONDS", help="the soak test's cluster outage")
     parser.addoption("--job-seconds", type=int, default=180, metavar="SECONDS", help="the duration of long jobs")
+    add = parser.getgroup("generated programs").addoption
+    add("--cases", type=int, default=100, help="the number of programs for each client")
+    add("--without", default=UNSUPPORTED, metavar="NAMES", help="the constructs and checks to omit")
+    add("--stall", type=float, default=TIMEOUT, metavar="SECONDS", help="the silence after which jobs count as stuck")
+    add("--shrink", action="store_true", help="reduce the smallest failing program of each check")
 
 
 def configured_programs(config):
@@ -50,6 +59,20 @@ def seed():
 def cluster(tmp_path):
     with Cluster(tmp_path) as cluster:
         yield cluster
+
+
+@pytest.fixture(scope="module")
+def address(tmp_path_factory):
+    """The address of a real node that the tests of a module share."""
+    with Cluster(tmp_path_factory.mktemp("durable"), size=1) as cluster:
+        cluster.cli("tenant", "create", "ready")
+        yield cluster.address.removeprefix("http://")
+
+
+@pytest.fixture
+def channel(address):
+    with grpc.insecure_channel(address) as channel:
+        yield channel
 
 
 @pytest.fixture

@@ -2,26 +2,12 @@
 
 from pathlib import Path
 
-import grpc
 import pytest
 
 from harness.durable import child, op, timer
 from harness.tenant import Tenant
 from muster._proto import jobs_pb2 as pb
-from muster_harness import Cluster, eventually
-
-
-@pytest.fixture(scope="module")
-def address(tmp_path_factory):
-    with Cluster(tmp_path_factory.mktemp("durable"), size=1) as cluster:
-        cluster.cli("tenant", "create", "ready")
-        yield cluster.address.removeprefix("http://")
-
-
-@pytest.fixture
-def channel(address):
-    with grpc.insecure_channel(address) as channel:
-        yield channel
+from muster_harness import eventually
 
 
 @pytest.fixture

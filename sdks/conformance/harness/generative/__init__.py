@@ -1,0 +1,1 @@
+"""The generative test of durable functions. GENERATIVE.md describes its programs, faults and checks."""

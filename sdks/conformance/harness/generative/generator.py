@@ -1,0 +1,99 @@
+"""Generates a case from a seed. Every program has one correct result for each order of completion."""
+
+import itertools
+import random
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+
+from .cases import ASK, FAULTS, PERMITS, Case, Node, uses, walk
+
+
+def _node(op: str, *body: Node) -> Node:
+    return {"op": op, "body": list(body)}
+
+
+@dataclass(frozen=True)
+class _Scope:
+    rng: random.Random
+    numbers: "itertools.count[int]"
+    excluded: frozenset[str]
+    depth: int
+
+    def without(self, *constructs: str) -> "_Scope":
+        return replace(self, excluded=self.excluded.union(constructs))
+
+    def named(self, op: str, **fields: object) -> Node:
+        return {"op": op, "name": f"{op}-{next(self.numbers)}", **fields}
+
+    def several(self, make: Callable[[], Node]) -> list[Node]:
+        return [make() for _ in range(self.rng.randint(2, 3))]
+
+    def any(self) -> Node:
+        if self.depth == 0 or self.rng.random() < 0.25:
+            return self.leaf()
+        name = self.rng.choice([name for name in CONSTRUCTS if name not in self.excluded])
+        return CONSTRUCTS[name](replace(self, depth=self.depth - 1))
+
+    def leaf(self) -> Node:
+        return self.step() if self.rng.random() < 0.75 else self.timer()
+
+    def step(self) -> Node:
+        step = self.named("step", ms=self.rng.choice((0, 0, 10, 40)))
+        return step | {"record": True} if self.rng.random() < 0.3 else step
+
+    def timer(self) -> Node:
+        return self.named("timer", ms=self.rng.choice((0, 20, 80)))
+
+    def child(self) -> Node:
+        # A child has the default backoff, which is too long for a test.
+        return self.named("child", body=[self.without("retry").any()])
+
+    def wait(self) -> Node:
+        return self.rng.choice((self.timer, self.child))()
+
+    def failure(self) -> Node:
+        step = self.named("step", record=True, fail="always")
+        return step if self.rng.random() < 0.7 else self.named("child", body=[step])
+
+    def request(self) -> Node:
+        signal = self.named("signal")
+        ask = self.step() | {"name": ASK + signal["name"]}
+        # A branch that is busy outside a step is the hardest case for a suspension.
+        busy = [CONSTRUCTS[name] for name in ("limit", "sleep") if name not in self.excluded]
+        before = self.rng.choice([_Scope.any, *busy])(self)
+        return _node("all", signal, _node("sequence", before, ask))
+
+
+# A handler that catches an unrecorded error has no single correct result, so `retry` is excluded there.
+CONSTRUCTS: dict[str, Callable[[_Scope], Node]] = {
+    "sequence": lambda scope: _node("sequence", *scope.several(scope.any)),
+    "all": lambda scope: _node("all", *scope.several(scope.any)),
+    "settled": lambda scope: _node("settled", *scope.several(scope.without("retry").any)),
+    "completed": lambda scope: _node("completed", *scope.several(scope.without("unawaited", "limit").any)),
+    "first": lambda scope: _node("first", *scope.several(scope.leaf)),
+    "swallow": lambda scope: _node("swallow", scope.without("retry").any()),
+    "catch": lambda scope: _node("catch", scope.any(), scope.failure()),
+    "retry": lambda scope: scope.named("step", fail="once"),
+    "child": _Scope.child,
+    "gather": lambda scope: scope.named("gather", body=scope.several(scope.wait)),
+    "race": lambda scope: scope.named("race", body=scope.several(scope.wait)),
+    "request": _Scope.request,
+    "each": lambda scope: _node("each", *scope.several(scope.leaf)),
+    "limit": lambda scope: _node("limit", scope.step()),
+    "sleep": lambda scope: _node("sequence", {"op": "sleep", "ms": scope.rng.choice((5, 200))}, scope.step()),
+    "unawaited": lambda scope: _node("spawn", scope.step()),
+    "background": lambda scope: _node("sequence", _node("spawn", {"op": "sleep", "ms": 3_600_000}), scope.leaf()),
+}
+
+
+def generate(seed: str, excluded: frozenset[str]) -> Case:
+    rng = random.Random(seed)
+    scope = _Scope(rng, itertools.count(1), excluded, depth=3)
+    program = _node("sequence", *(scope.any() for _ in range(rng.randint(1, 3))))
+    if rng.random() < 0.1:
+        program["body"].append(scope.failure())
+    # The harness waits until the job is trapped, so the step must neither lose a race nor block the other copies.
+    steps = [node for node in walk(program, skip=("child", "first", "limit")) if node["op"] == "step"]
+    if steps and rng.random() < 0.85:
+        rng.choice(steps)["trap"] = rng.choice(("raise", "finish"))
+    return Case(program, rng.choice(FAULTS), 2 * PERMITS if uses(program, "limit") else 1)
