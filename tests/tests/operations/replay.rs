@@ -263,19 +263,21 @@ async fn redrive_continues_one_job_at_a_time_on_a_full_quota() {
     node.enqueue(vec![json!({ "kind": "post", "maxAttempts": 1 }); 2]).await;
     node.run("post", Some("Broken")).await;
     let environment = [("MUSTER_ADDRESS", node.0.as_str())];
-    node.enqueue([json!({ "kind": "unserved" })]).await;
+    node.enqueue([json!({ "kind": "post", "queue": "paused" })]).await;
+    muster(&["queue", "pause", "paused"], &environment)
+        .await
+        .assert_success();
     muster(&["tenant", "set", "default", "--jobs-max", "1"], &environment)
         .await
         .assert_success();
     muster(&["job", "redrive", "--kind", "post", "--timeout", "3s"], &environment)
         .await
         .assert_failure(&["is waiting: ", "quota"]);
-    eventually("both jobs are redriven", TIMEOUT, async || {
-        node.run("post", None).await;
-        let redrives = node.call("DeadJobService/ListRedrives", json!({})).await;
-        (number(&redrives["redrives"][0]["revived"]) == 2).then_some(())
-    })
-    .await;
+    assert_eq!(node.run("post", None).await.len(), 1);
+    muster(&["job", "redrive", "--kind", "post"], &environment)
+        .await
+        .assert_success();
+    assert_eq!(node.run("post", None).await.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

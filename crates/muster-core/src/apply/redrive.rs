@@ -33,7 +33,7 @@ impl Core {
         self.yield_unique_key(tenant, &mut spec, from);
         let claim = if self.is_exempt_from_quota(tenant, &spec, Some(from)) {
             Claim::Progress
-        } else if by != 0 && self.is_kind_idle(tenant, &spec) {
+        } else if by != 0 && self.is_queue_or_kind_idle(tenant, &spec) {
             // The jobs that fill the limits may be waiting for a later job of this bulk redrive.
             Claim::Derived
         } else {
@@ -46,13 +46,13 @@ impl Core {
         Ok(enqueued)
     }
 
-    /// Returns whether no job of the same kind is available or running, so that none is about to make room.
-    fn is_kind_idle(&self, tenant: TenantRef, spec: &JobSpec) -> bool {
-        let kinds = &self.tenants[tenant].kinds;
-        kinds
-            .numbers()
-            .get(&spec.kind)
-            .is_none_or(|kind| kinds[*kind].available + kinds[*kind].running == 0)
+    /// Returns whether a job's queue or kind has no available or running job, so that no similar job is about to make room.
+    fn is_queue_or_kind_idle(&self, tenant: TenantRef, spec: &JobSpec) -> bool {
+        let owner = &self.tenants[tenant];
+        let queue = owner.queues.get(&spec.queue).map(|queue| &self.queues[*queue].live);
+        let kind = owner.kinds.numbers().get(&spec.kind).map(|kind| &owner.kinds[*kind]);
+        queue.is_none_or(|queue| queue.available + queue.running == 0)
+            || kind.is_none_or(|kind| kind.available + kind.running == 0)
     }
 
     /// Enqueues a copy of a finished job as a replay. It is an independent job, so the original is not modified.
