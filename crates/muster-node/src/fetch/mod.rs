@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_core::{
-    Assignment, AttemptReport, Command, Feature, LeaseCommand, Millis, Refusal, Reply, ReportReply, SessionId,
-    SessionSpec, poller_id,
+    Assignment, AttemptOutcome, AttemptReport, Command, Feature, LeaseCommand, Millis, Refusal, Reply, ReportReply,
+    SessionId, SessionSpec, poller_id,
 };
 use muster_raft::ProposeError;
 use tokio::time::Instant;
@@ -149,15 +149,22 @@ async fn lease(
         .map(|job| with_payload(source.as_ref(), job, worker.message_bytes_max));
     let mut jobs = Vec::new();
     for loaded in futures::future::join_all(loading).await {
-        match loaded {
+        let ending = match loaded {
             Ok(mut job) => {
-                add_omitted_results(&*context.consensus, &mut job, &mut room).await;
-                jobs.push(job);
+                if add_omitted_results(&*context.consensus, &mut job, &mut room).await || jobs.is_empty() {
+                    jobs.push(job);
+                    continue;
+                }
+                // The job's results fit into a later response.
+                AttemptReport {
+                    job: job.spec.id,
+                    lease: job.lease,
+                    outcome: AttemptOutcome::Preempted,
+                }
             }
-            Err(failure) => {
-                report(context, failure, Instant::now() + FETCH_TIMEOUT).await?;
-            }
-        }
+            Err(failure) => failure,
+        };
+        report(context, ending, Instant::now() + FETCH_TIMEOUT).await?;
     }
     undelivered.1 = None;
     Ok(jobs)

@@ -21,7 +21,7 @@ const NOTICES_MAX: usize = 10_000;
 /// An upper bound on the encoded size of a report acknowledgement or a request to stop a job, in a message to a worker.
 const NOTICE_BYTES: usize = 64;
 /// An upper bound on the framing overhead of a message.
-const FRAMING: usize = 64;
+pub(super) const FRAMING: usize = 64;
 /// The number of finished attempts that a session remembers for diagnosis.
 const RECENT_MAX: usize = 50;
 

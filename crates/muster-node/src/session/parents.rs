@@ -5,7 +5,8 @@ use muster_core::{Assignment, JobError, JobState, PARENT_RESULTS_MAX, ParentEnd}
 use crate::consensus::Consensus;
 
 /// Adds omitted results to a job until the next one exceeds the limit per attempt or `room`, which it reduces.
-pub(crate) async fn add_omitted_results(consensus: &dyn Consensus, job: &mut Assignment, room: &mut usize) {
+/// Returns false if `room` was too small.
+pub(crate) async fn add_omitted_results(consensus: &dyn Consensus, job: &mut Assignment, room: &mut usize) -> bool {
     let mut total: usize = job.parents.iter().map(ParentEnd::bytes).sum();
     for parent in job.parents.iter_mut().filter(|parent| parent.left_out) {
         let Some(row) = consensus.finished_job(parent.job).await else {
@@ -20,9 +21,10 @@ pub(crate) async fn add_omitted_results(consensus: &dyn Consensus, job: &mut Ass
         };
         total += complete.bytes();
         if total > PARENT_RESULTS_MAX || complete.bytes() > *room {
-            return;
+            return total > PARENT_RESULTS_MAX;
         }
         *room -= complete.bytes();
         *parent = complete;
     }
+    true
 }

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::actor::SessionMsg;
 use super::inbox::{Inbox, NextProposal};
-use super::outbox::{Delivery, Held, Outbox};
+use super::outbox::{Delivery, FRAMING, Held, Outbox};
 use super::parents::add_omitted_results;
 use super::payloads::{PayloadSource, with_payload};
 use super::reconnect::silence_max;
@@ -193,7 +193,7 @@ impl SharedSession {
     async fn fetch(self: Arc<Self>, mut job: Assignment) {
         let (lease, slots) = (job.lease, u64::from(job.spec.options.slots));
         if let Some(consensus) = self.consensus.as_ref().and_then(Weak::upgrade) {
-            let mut room = self.message_bytes_max.saturating_sub(message_bytes(&job));
+            let mut room = self.message_bytes_max.saturating_sub(FRAMING + message_bytes(&job));
             add_omitted_results(&*consensus, &mut job, &mut room).await;
         }
         match with_payload(self.payloads.as_ref(), job, self.message_bytes_max).await {
