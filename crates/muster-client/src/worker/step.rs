@@ -200,7 +200,13 @@ impl Context {
         }
         if let Some(admitted) = admitted {
             admitted.finish(reservation.is_stored);
-            steps.waits.note_outcome(name, result.as_ref().err());
+            if let Err(error) = &result
+                && steps.waits.is_finishing()
+            {
+                // The spawned task may handle the error, so the attempt still succeeds.
+                let class = error.class();
+                tracing::warn!(job = %self.job_id(), step = name, class, "a step failed after the handler returned");
+            }
         }
         result
     }

@@ -59,21 +59,19 @@ impl Context {
         if waits.calls() == 0 || result.as_ref().is_err_and(|error| error.suspension().is_none()) {
             return result;
         }
-        let mut late_error = None;
         if result.is_ok() && waits.has_calls_in_flight() {
             // Boxed, so that the tasks of other jobs stay small.
-            late_error = Box::pin(self.finish_spawned_steps()).await;
+            Box::pin(self.finish_spawned_steps()).await;
         }
         let stop = waits.latch(|latch| latch.outcome());
-        stop.or(late_error).map_or(result, Err)
+        stop.map_or(result, Err)
     }
 
-    async fn finish_spawned_steps(&self) -> Option<JobError> {
+    async fn finish_spawned_steps(&self) {
         let limit = self.time_left().unwrap_or(Duration::MAX).saturating_sub(REPORT_TIME);
         let finished = tokio::time::timeout(limit, self.steps().waits().finish_calls()).await;
-        finished.unwrap_or_else(|_| {
+        if finished.is_err() {
             tracing::warn!(job = %self.job_id(), "abandoning an unawaited step, because the attempt is about to time out");
-            None
-        })
+        }
     }
 }

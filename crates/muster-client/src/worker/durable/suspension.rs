@@ -54,8 +54,8 @@ struct State {
     follow_up_steps: BTreeMap<String, bool>,
     checkpoint_guard: CheckpointGuard,
     latch: StopLatch,
-    /// The errors of the function steps that have failed since the handler returned, or `None` until it returns.
-    late_errors: Option<BTreeMap<String, JobError>>,
+    /// True once the handler has returned and left step calls running.
+    is_finishing: bool,
 }
 
 /// A branch of the handler that continues when `count` of `steps` have completed.
@@ -275,23 +275,16 @@ impl Waits {
         self.state.lock().in_flight > 0
     }
 
-    /// Waits for the step calls that have outlived the handler, and returns one of their errors.
-    pub(super) async fn finish_calls(&self) -> Option<JobError> {
-        self.state.lock().late_errors = Some(BTreeMap::new());
+    /// Waits for the step calls that have outlived the handler.
+    pub(super) async fn finish_calls(&self) {
+        self.state.lock().is_finishing = true;
         while self.has_calls_in_flight() {
             self.idle.notified().await;
         }
-        let errors = self.state.lock().late_errors.take();
-        errors?.into_values().next()
     }
 
-    /// Records how a function step ended, in case the handler has already returned.
-    pub(in crate::worker) fn note_outcome(&self, name: &str, error: Option<&JobError>) {
-        let mut state = self.state.lock();
-        if let Some(errors) = &mut state.late_errors {
-            errors.remove(name);
-            errors.extend(error.map(|error| (name.to_owned(), error.clone())));
-        }
+    pub(in crate::worker) fn is_finishing(&self) -> bool {
+        self.state.lock().is_finishing
     }
 
     pub(in crate::worker) fn records(&self) -> Vec<v1::StepRecord> {
