@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { setImmediate, setTimeout } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { ChildFailed, defineJob, Retry, Snooze, StepFailed } from "muster-jobs";
+import { ChildFailed, defineJob, Snooze, StepFailed } from "muster-jobs";
 import { testJob, TestMuster } from "muster-jobs/testing";
 import { z } from "zod";
 import "./support.js";
@@ -282,13 +282,6 @@ test("failed children and recorded errors throw the same error in every replay",
   assert.deepEqual([outcome, error.step, error.state, error.error.class], ["permanent", "b", "dead", "TypeError"]);
   const snoozed = await run((job) => job.step("pay", () => Promise.reject(new Snooze(1)), { recordErrors: true }));
   assert.equal(snoozed.outcome, "snoozed");
-});
-
-test("a Retry is not recorded as the error of a step", async () => {
-  const { outcome } = await run((job) =>
-    job.step("a", () => Promise.reject(new Retry("later")), { recordErrors: true }),
-  );
-  assert.equal(outcome, "failed");
 });
 
 test("a checkpoint must not skip a signal or a follow-up job", async () => {

@@ -11,7 +11,7 @@ import { SECOND } from "../../core/time.js";
 import type { StepRecordJson } from "../../gen/muster/v1/jobs_pb.js";
 import { type KeepStepRequestJson, WorkerService } from "../../gen/muster/v1/workers_pb.js";
 import { callWithCapacity } from "../capacity.js";
-import { describe, isControlFlow, JobStopped, Permanent, Retry, sealFailure, workerError } from "../outcome.js";
+import { describe, isControlFlow, JobStopped, Permanent, sealFailure, workerError } from "../outcome.js";
 import { encodeValue, sealValue, STEP_LIMIT } from "../values.js";
 import type { StepOptions } from "./api.js";
 import { Branches } from "./branches.js";
@@ -265,7 +265,7 @@ export class Steps {
       value = await this.functions.run(execution, () => this.#call(run));
     } catch (thrown) {
       // After a stop request, any error may be the effect of the abort signal.
-      if (!recordErrors || thrown instanceof Retry || isControlFlow(thrown) || this.owner.stop()) throw thrown;
+      if (!recordErrors || isControlFlow(thrown) || this.owner.stop()) throw thrown;
       const error = sealFailure({ ...describe(thrown), details: "" }, scope.codec, job);
       await this.#keep(execution, new Uint8Array(REJECTED_RESULT_BYTES), error);
       return { failed: { name, error } };
