@@ -49,8 +49,7 @@ for (const reason of ["shutdown", "leaseLost", "cancel"]) {
 
 test("a cancellation that only a step function has seen rejects the next step", async () => {
   const handler = async (job) => {
-    const { signal } = job;
-    await job.step("first", () => Promise.all([once(signal, "abort"), job.stop("cancel")]).then(() => signal.aborted));
+    await job.step("first", () => Promise.all([once(job.signal, "abort"), job.stop("cancel")]).then(nothing));
     job.timer("unawaited", 1);
     await job.step("second", nothing);
   };
@@ -61,6 +60,7 @@ test("a handler succeeds if all its steps complete, including its cleanup for a 
   await check((job) => job.step("last", () => job.stop("shutdown")), "succeeded", ["last"]);
   for (const observe of [
     (job) => Promise.all([once(job.signal, "abort"), job.stop("cancel")]),
+    (job) => Promise.all([once(AbortSignal.any([job.signal]), "abort"), job.stop("cancel")]),
     (job) => job.stop("cancel") ?? job.signal.aborted,
     (job) => job.stop("cancel") ?? assert.throws(job.throwIfStopped),
     (job) => job.stop("cancel") ?? job.step("refund", bounce).catch(nothing),

@@ -24,7 +24,6 @@ import type { DurableCalls, ReceivedEvent, StepOptions } from "./steps/api.js";
 import { CheckpointGuard } from "./steps/checkpoints.js";
 import { Steps } from "./steps/steps.js";
 import { Waits } from "./steps/waits.js";
-import { StopSignal } from "./stop-signal.js";
 import { CHECKPOINT_LIMIT, encodeValue, RESULT_LIMIT, sealValue } from "./values.js";
 
 const LINE_BYTES_MAX = 4 << 10;
@@ -56,7 +55,8 @@ export class Attempt<State> implements JobContext<State> {
   readonly #scope: Scope;
   readonly #host: Host;
   readonly #layers = new Layers();
-  #controller: StopSignal | undefined;
+  #controller: AbortController | undefined;
+  #hasReadSignal = false;
   #stopped: JobStopped | undefined;
   #finished = false;
   #steps: Steps | undefined;
@@ -124,15 +124,14 @@ export class Attempt<State> implements JobContext<State> {
     return this.#steps?.branches.interruption?.suspension !== undefined;
   }
 
-  /** Created on demand, because an AbortController costs more than the rest of a short attempt. */
   get signal(): AbortSignal {
-    if (!this.#controller) {
-      this.#controller = new StopSignal(
-        () => this.#isInStep,
-        () => this.#useSteps().latch.observe(),
-      );
-      if (this.#steps) this.#controller.trackSteps();
-    }
+    if (!this.#isInStep) this.#hasReadSignal = true;
+    return this.#signal;
+  }
+
+  /** Created on demand, because an AbortController costs more than the rest of a short attempt. */
+  get #signal(): AbortSignal {
+    this.#controller ??= new AbortController();
     if (this.#stopped) this.#controller.abort(this.#stopped);
     return this.#controller.signal;
   }
@@ -398,15 +397,14 @@ export class Attempt<State> implements JobContext<State> {
   }
 
   #useSteps(): Steps {
-    if (this.#steps) return this.#steps;
-    this.#controller?.trackSteps();
-    return (this.#steps = new Steps({
+    return (this.#steps ??= new Steps({
       job: this.#job,
       scope: this.#scope,
       poll: () => this.#host.poll(),
       reconnectGrace: this.#host.reconnectGrace,
       stop: () => this.#stopped,
-      stopSignal: () => this.signal,
+      stopSignal: () => this.#signal,
+      hasReadSignal: () => this.#hasReadSignal,
       timeLeft: this.timeLeft,
       heartbeat: this.heartbeat,
       warn: (message) => this.#host.warn(message),
@@ -437,6 +435,7 @@ export class Attempt<State> implements JobContext<State> {
     try {
       await traceSend(jobs, send, { request, inherited: this.metadata });
     } catch (error) {
+      if (error instanceof JobStopped && !this.#isInStep) this.#useSteps().latch.observe();
       if (error instanceof RequestError) snoozeIfUncaught(error, capacityDelay(error));
       throw error;
     }

@@ -10,12 +10,15 @@ export class StopLatch {
   readonly #unfinished = new Set<string>();
   #observed = false;
 
-  constructor(private readonly stop: () => JobStopped | undefined) {}
+  constructor(
+    private readonly stop: () => JobStopped | undefined,
+    private readonly hasReadSignal: () => boolean,
+  ) {}
 
   /** The error for a new step, unless the step may start. */
   get rejection(): JobStopped | undefined {
     const stop = this.stop();
-    return stop?.reason === "cancel" && this.#observed ? undefined : stop;
+    return stop?.reason === "cancel" && (this.#observed || this.hasReadSignal()) ? undefined : stop;
   }
 
   /** The error that replaces the handler's result or suspension. */

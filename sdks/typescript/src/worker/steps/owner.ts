@@ -16,6 +16,8 @@ export interface StepOwner extends Pick<BranchesOwner, "ended" | "calledLate"> {
   stop(): JobStopped | undefined;
   /** The signal that aborts when the handler is asked to stop. */
   stopSignal(): AbortSignal;
+  /** Whether the handler has read `job.signal` outside a step. */
+  hasReadSignal(): boolean;
   /** Milliseconds until the attempt times out. */
   timeLeft(): number;
   heartbeat(): void;

@@ -46,7 +46,10 @@ interface Call {
 }
 
 export class Steps {
-  readonly latch = new StopLatch(() => this.owner.stop());
+  readonly latch = new StopLatch(
+    () => this.owner.stop(),
+    () => this.owner.hasReadSignal(),
+  );
   readonly journal: Journal;
   readonly branches: Branches;
   readonly opener: Opener;
