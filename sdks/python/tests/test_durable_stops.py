@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -136,6 +137,29 @@ def test_success_waits_for_an_unawaited_step_but_not_for_a_wait(divisor, record_
         tasks.extend(map(asyncio.create_task, [timer.aresult(), job.astep("mail", mail, record_errors=record_errors)]))
 
     assert (run(handler), len(tasks)) == (expected, 2)
+
+
+def test_late_error_in_a_thread_only_logs_a_warning(monkeypatch, caplog):
+    started, returned = threading.Event(), threading.Event()
+
+    def assign(self, name, value):
+        object.__setattr__(self, name, value)
+        if name == "_returned_branch" and value:
+            returned.set()
+
+    def mail():
+        started.set()
+        assert returned.wait(10)
+        return 1 / 0
+
+    def handler(job):
+        pool.submit(job.step, "mail", mail)
+        assert started.wait(10)
+
+    monkeypatch.setattr(_steps.Suspension, "__setattr__", assign)
+    with ThreadPoolExecutor() as pool:
+        assert run(handler) == ("succeeded", [])
+    assert "failed with ZeroDivisionError after the handler returned" in caplog.text
 
 
 def test_error_that_the_handler_has_received_does_not_fail_the_attempt():

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import dataclasses
 import enum
+import os
+import sys
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator
+from copy import deepcopy
 from decimal import Decimal
 from typing import Any
 from uuid import UUID
+
+_IS_SEED_FIXED = not sys.flags.ignore_environment and os.environ.get("PYTHONHASHSEED", "") not in ("", "random")
 
 
 class _Set(set[Any]):
@@ -28,6 +33,12 @@ class _Set(set[Any]):
 
     __copy__ = copy
 
+    def __deepcopy__(self, memo: dict[int, Any]) -> _Set:
+        return _Set(deepcopy(item, memo) for item in self)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return set, (list(self),)
+
     def add(self, item: Any) -> None:
         if item not in self:
             self._order.pop(item, None)
@@ -35,10 +46,13 @@ class _Set(set[Any]):
             super().add(item)
 
     def pop(self) -> Any:
-        for item in self:
-            self.remove(item)
-            self._order.pop(item, None)
-            return item
+        while self:
+            if not self._order:
+                self._order = OrderedDict.fromkeys(sorted(super().__iter__(), key=repr))
+            item, _ = self._order.popitem(last=False)
+            if item in self:
+                self.remove(item)
+                return item
         return super().pop()
 
 
@@ -59,6 +73,14 @@ class _FrozenSet(frozenset[Any]):
 
     def copy(self) -> _FrozenSet:
         return self
+
+    __copy__ = copy
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> _FrozenSet:
+        return _FrozenSet(deepcopy(item, memo) for item in self)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return frozenset, (list(self),)
 
 
 def _has_stable_hash(item: Any) -> bool:
@@ -82,7 +104,7 @@ def ordered(value: Any, items: Iterable[Any]) -> Any:
 
     A set whose order is already stable keeps it, because a job that release 0.4 has suspended can depend on it.
     """
-    if all(map(_has_stable_hash, value)):
+    if _IS_SEED_FIXED or all(map(_has_stable_hash, value)):
         return value
     return _FrozenSet(items) if isinstance(value, frozenset) else _Set(items)
 

@@ -3,26 +3,29 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 
 from ._suspension import current_task
 
 
 class StepErrors:
     def __init__(self) -> None:
-        self._errors: dict[str, tuple[asyncio.Task[object] | None, Exception]] = {}
+        self._tasks: dict[str, asyncio.Task[object]] = {}
 
     def add(self, name: str, error: Exception, has_returned: bool) -> None:
-        # The future of a thread does not reveal whether it was read, so only an error after the return counts.
-        if (task := current_task()) or has_returned:
-            self._errors[name] = (task, error)
+        if task := current_task():
+            self._tasks[name] = task
+        elif has_returned:
+            # A thread does not reveal whether it handles the error.
+            logging.getLogger("muster").warning(
+                "Step %r failed with %s after the handler returned", name, type(error).__name__
+            )
 
     def discard(self, name: str) -> None:
-        self._errors.pop(name, None)
+        self._tasks.pop(name, None)
 
     def raise_unobserved(self) -> None:
-        for task, error in list(self._errors.values()):
-            if task is None:
-                raise error
+        for task in list(self._tasks.values()):
             # asyncio sets this attribute while a task has an exception that was never retrieved.
             if getattr(task, "_log_traceback", False):
                 task.result()
