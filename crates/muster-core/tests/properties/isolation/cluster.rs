@@ -176,7 +176,10 @@ impl Cluster {
                     commands.push(command);
                 }
                 Action::End(outcome) => {
-                    parents.extend(matches!(outcome, AttemptOutcome::SucceededWith { .. }).then_some(commands.len()));
+                    // The children of `subscribe` need memory, which other jobs can take while their parent runs.
+                    if matches!(outcome, AttemptOutcome::SucceededWith { .. }) && &*run.spec.kind != "subscribe" {
+                        parents.push(commands.len());
+                    }
                     commands.push(self.report(&run, outcome));
                 }
             }
