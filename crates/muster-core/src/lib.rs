@@ -97,6 +97,7 @@ pub use crate::manual_actions::OperateCommand;
 pub use crate::memory::{BacklogShortage, MemoryBudget, MemoryCause, MemoryShortage, Shortage};
 pub use crate::notes::{
     AttemptLog, JobCheckpointRow, JobLogRow, LOG_BYTES_MAX, Log, LogLine, NewLines, Note, NoteReply, Progress, SaidRow,
+    StoredSuccess,
 };
 pub use crate::protocol::command::*;
 pub use crate::protocol::explain::*;

@@ -366,6 +366,17 @@ pub(crate) fn unique(id: u128, key: &str, until: Until, on_conflict: OnConflict)
     }
 }
 
+/// Returns a job of 10 KB that waits for an event, and therefore stays in memory.
+pub(crate) fn waiter(id: u128) -> JobSpec {
+    let mut spec = job(id);
+    spec.payload.data = vec![0; 10_000].into();
+    spec.extras.get_or_insert_default().wait = Some(Box::new(EventWait {
+        name: "paid".into(),
+        ..EventWait::default()
+    }));
+    spec
+}
+
 pub(crate) fn succeeded() -> AttemptOutcome {
     AttemptOutcome::Succeeded {
         result: Bytes::from_static(b"done"),

@@ -9,6 +9,7 @@ use crate::core::Core;
 use crate::jobs::job::{JobError, JobSpec, JobState, Origin};
 use crate::level::Feature;
 use crate::memory::Claim;
+use crate::notes::StoredSuccess;
 use crate::protocol::ids::LeaseId;
 use crate::protocol::reply::Refusal;
 
@@ -26,24 +27,37 @@ impl Core {
     ) -> JobState {
         children.retain_mut(|child| self.adopt(number, child));
         self.update_reservation(number, &children);
-        if let Some((at, refusal)) = self.as_children_of(number, Claim::Progress, |core| {
-            core.first_refusal(&children, Some(number))
-        }) {
-            let lacks_room = matches!(refusal, Refusal::MemoryFull(_));
-            if lacks_room && self.jobs[number].spec.options.expires_in != 0 && self.has(Feature::Pacing) {
-                // The job started in time, so it must not expire while it waits for room.
-                self.set_starved(number, true);
+        match self.first_refused_child(number, &children) {
+            None => self.finish_with(number, children, |core| {
+                core.end_attempt(number, Ending::Succeeded(result), Some(reported))
+            }),
+            Some((_, Refusal::MemoryFull(_))) if self.has(Feature::Pacing) && !self.jobs[number].cancel_asked => {
+                self.store_success(number, StoredSuccess { result, children }, reported)
             }
-            return self.end_attempt(
-                number,
-                refused(at, &refusal, &self.refusal_text(&refusal)),
-                Some(reported),
-            );
+            Some((at, refusal)) => {
+                let ending = refused(at, &refusal, &self.refusal_text(&refusal));
+                self.end_attempt(number, ending, Some(reported))
+            }
         }
+    }
+
+    pub(super) fn first_refused_child(&mut self, parent: JobRef, children: &[JobSpec]) -> Option<(usize, Refusal)> {
+        self.as_children_of(parent, Claim::Progress, |core| {
+            core.first_refusal(children, Some(parent))
+        })
+    }
+
+    /// Finishes a job with `finish`, and enqueues its children, which have been admitted.
+    pub(super) fn finish_with(
+        &mut self,
+        number: JobRef,
+        children: Vec<JobSpec>,
+        finish: impl FnOnce(&mut Self) -> JobState,
+    ) -> JobState {
         let (tenant, parent) = (self.tenant_of_job(number), self.jobs[number].spec.clone());
         let multiplies = children.len() > 1;
         // Finish the parent first, because the children may need its quota or its unique key.
-        let state = self.end_attempt(number, Ending::Succeeded(result), Some(reported));
+        let state = finish(self);
         for child in children {
             self.with_claim(Claim::Progress, |core| core.enqueue_admitted(child));
         }
@@ -67,7 +81,7 @@ impl Core {
 
     /// Prepares `child` as a job that the success of the job at position `number` enqueues. Returns false if the child
     /// must be dropped because it would join the parent's batch, which is cancelled.
-    fn adopt(&self, number: JobRef, child: &mut JobSpec) -> bool {
+    pub(super) fn adopt(&self, number: JobRef, child: &mut JobSpec) -> bool {
         self.link_to_parent(number, child);
         let parent = &self.jobs[number].spec;
         let batch = child.batch().or(parent.batch()).map(|place| place.batch);
@@ -82,7 +96,7 @@ impl Core {
     }
 }
 
-fn refused(at: usize, refusal: &Refusal, text: &str) -> Ending {
+pub(super) fn refused(at: usize, refusal: &Refusal, text: &str) -> Ending {
     let error = JobError {
         class: CHILD_REFUSED.into(),
         message: format!("children[{at}]: {text}").into(),
@@ -176,16 +190,6 @@ mod tests {
                 );
             }
         }
-    }
-
-    fn waiter(id: u128) -> JobSpec {
-        let mut spec = job(id);
-        spec.payload.data = vec![0; 10_000].into();
-        spec.extras.get_or_insert_default().wait = Some(Box::new(EventWait {
-            name: "paid".into(),
-            ..EventWait::default()
-        }));
-        spec
     }
 
     #[test]

@@ -19,6 +19,7 @@ mod quota;
 mod redrive;
 mod report;
 mod session;
+mod stored_success;
 mod tenant;
 #[cfg(test)]
 mod tests;
@@ -71,6 +72,7 @@ impl Core {
                 marks.push(self.entry.events.len() as u32);
             }
         }
+        self.apply_stored_successes();
         self.flush_redriven();
         self.cancel_orphans();
         self.run_freed_schedules();

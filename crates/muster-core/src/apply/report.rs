@@ -21,6 +21,8 @@ use crate::step::StepId;
 /// The way in which an attempt ended, whether the worker reported it or the state machine determined it.
 pub(crate) enum Ending {
     Succeeded(Bytes),
+    /// The attempt succeeded, but the job cannot finish until there is memory for its children.
+    SuccessStored,
     Failed {
         error: JobError,
         retryable: bool,
@@ -82,7 +84,7 @@ impl Ending {
     /// reported the outcome.
     fn to_stored(&self, reported: bool, cancel_asked: bool) -> (AttemptEnd, JobError) {
         match self {
-            Self::Succeeded(_) => (AttemptEnd::Succeeded, JobError::default()),
+            Self::Succeeded(_) | Self::SuccessStored => (AttemptEnd::Succeeded, JobError::default()),
             Self::Failed { error, .. } if reported => (AttemptEnd::Failed, error.clone()),
             Self::Failed { .. } => (AttemptEnd::TimedOut, JobError::default()),
             Self::Preempted if reported => (AttemptEnd::HandedBack, JobError::default()),
@@ -262,7 +264,11 @@ impl Core {
         let tenant = self.tenant_of_job(number);
         let learn = matches!(
             ending,
-            Ending::Succeeded(_) | Ending::Failed { .. } | Ending::Cancelled | Ending::Suspended { .. }
+            Ending::Succeeded(_)
+                | Ending::SuccessStored
+                | Ending::Failed { .. }
+                | Ending::Cancelled
+                | Ending::Suspended { .. }
         );
         let (end, mut error) = ending.to_stored(reported.is_some(), self.jobs[number].cancel_asked);
         if end == AttemptEnd::WorkerLeft && self.has_not_started(number) {
@@ -274,7 +280,7 @@ impl Core {
         if !(matches!(ending, Ending::Crashed(Crash::NodeLost(_))) && self.has(Feature::SafeRollouts)) {
             self.count_for_rollout(number, end);
         }
-        let sole_worker = self.record_attempt(number, end, error);
+        let sole_worker = self.record_attempt(number, end, error, matches!(ending, Ending::Succeeded(_)));
         self.stop_attempt(number, learn);
         if let (Some((lease, digest)), false) = (reported, matches!(ending, Ending::Succeeded(_))) {
             let rare = self.jobs[number].rare();
@@ -300,12 +306,13 @@ impl Core {
         state
     }
 
-    fn after_attempt(&mut self, number: JobRef, ending: Ending, reported: Option<LastReport>) -> JobState {
+    pub(super) fn after_attempt(&mut self, number: JobRef, ending: Ending, reported: Option<LastReport>) -> JobState {
         match ending {
             Ending::Succeeded(result) => {
                 self.end_job(number, JobState::Succeeded, result, reported);
                 JobState::Succeeded
             }
+            Ending::SuccessStored => self.await_room_for_children(number),
             Ending::Failed {
                 error,
                 retryable,

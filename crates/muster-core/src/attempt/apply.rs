@@ -18,9 +18,15 @@ impl Core {
     /// Adds the current attempt, with this outcome, to the job's history. Must be called before the attempt is removed
     /// from the job.
     ///
-    /// A successful first attempt is not stored. Only its worker is returned, because the job's row contains the other
-    /// details.
-    pub(crate) fn record_attempt(&mut self, number: JobRef, end: AttemptEnd, error: JobError) -> Option<SoleWorker> {
+    /// A first attempt with which the job succeeds is not stored. Only its worker is returned, because the job's row
+    /// contains the other details.
+    pub(crate) fn record_attempt(
+        &mut self,
+        number: JobRef,
+        end: AttemptEnd,
+        error: JobError,
+        job_succeeds: bool,
+    ) -> Option<SoleWorker> {
         let job = &self.jobs[number];
         let run = job.run.as_ref().filter(|_| self.has(Feature::AttemptHistory))?;
         let session = &self.sessions[run.session].row.spec;
@@ -29,7 +35,7 @@ impl Core {
             .build()
             .filter(|_| self.has(Feature::AttemptBuilds))
             .cloned();
-        if end == AttemptEnd::Succeeded && job.rare.as_ref().is_none_or(|rare| rare.past.is_empty()) {
+        if job_succeeds && job.rare.as_ref().is_none_or(|rare| rare.past.is_empty()) {
             return Some(SoleWorker {
                 name: session.worker.clone(),
                 node: session.node,

@@ -38,6 +38,8 @@ const NO_MEMORY: LogIndex = LogIndex::MAX;
 const NOT_GROWN: LogIndex = LogIndex::MAX - 1;
 /// The mark of jobs that have grown, and wait for their turn to finish.
 const GROWN: LogIndex = LogIndex::MAX - 2;
+/// The mark of jobs that have reported a success, and lack the memory for its children.
+pub(crate) const STORED_SUCCESS: LogIndex = LogIndex::MAX - 3;
 
 /// The limit for which a job is waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +53,7 @@ pub enum Shortage {
 impl Shortage {
     pub(crate) fn of_mark(mark: LogIndex) -> Option<Self> {
         match mark {
-            NO_MEMORY => Some(Self::Memory),
+            NO_MEMORY | STORED_SUCCESS => Some(Self::Memory),
             NOT_GROWN | GROWN => Some(Self::Backlog),
             _ => None,
         }
@@ -62,6 +64,11 @@ impl Job {
     /// Returns the reason why the job is deferred, if it is.
     pub(crate) fn shortage(&self) -> Option<Shortage> {
         Shortage::of_mark(self.rare.as_ref()?.canary)
+    }
+
+    /// Returns whether the job has run successfully, and only waits for memory for its children.
+    pub(crate) fn has_stored_success(&self) -> bool {
+        self.rare.as_ref().is_some_and(|rare| rare.canary == STORED_SUCCESS)
     }
 }
 
@@ -196,18 +203,20 @@ impl Core {
         true
     }
 
+    /// Returns whether the current log entry examines the deferred lanes.
+    #[inline]
+    pub(crate) fn examines_deferred_lanes(&self) -> bool {
+        let lanes = self.dispatch.deferred.len();
+        lanes > 0 && self.entry.index.is_multiple_of(lanes.div_ceil(LANES_PER_ENTRY) as u64)
+    }
+
     /// Returns available deferred jobs to their own lanes while their tenants have room. Each log entry starts with a
     /// different lane.
     pub(crate) fn release_deferred_jobs(&mut self) {
-        let deferred = &self.dispatch.deferred;
-        if deferred.is_empty()
-            || !self
-                .entry
-                .index
-                .is_multiple_of(deferred.len().div_ceil(LANES_PER_ENTRY) as u64)
-        {
+        if !self.examines_deferred_lanes() {
             return;
         }
+        let deferred = &self.dispatch.deferred;
         let (mut lanes, mut waiting) = (Vec::new(), BTreeMap::<_, u64>::new());
         for (number, lane) in deferred
             .iter()
@@ -225,6 +234,7 @@ impl Core {
             let (tenant, of_kind) = (lane.tenant, waiting.entry((lane.tenant, lane.kind)).or_default());
             let mark = lane.canary;
             let most = match mark {
+                STORED_SUCCESS => 0,
                 NO_MEMORY => MOVES_MAX.into(),
                 NOT_GROWN if !self.may_double_growth(tenant) => 1,
                 _ => SUPPLY,
@@ -255,13 +265,17 @@ impl Core {
             || (supply < SUPPLY && (has_few_lanes || self.has_room(lane.tenant, Claim::Progress)))
     }
 
-    fn may_move_more(&self) -> bool {
+    pub(crate) fn may_move_more(&self) -> bool {
         self.entry.moved.0 < MOVES_MAX && self.entry.moved.1 <= LOAD_BYTES_MAX
     }
 
-    fn move_counted(&mut self, number: JobRef, mark: LogIndex) {
+    pub(crate) fn count_move(&mut self, number: JobRef) {
         self.entry.moved.0 += 1;
         self.entry.moved.1 += self.load_size(&self.jobs[number]);
+    }
+
+    fn move_counted(&mut self, number: JobRef, mark: LogIndex) {
+        self.count_move(number);
         self.move_to_marked_lane(number, mark);
     }
 

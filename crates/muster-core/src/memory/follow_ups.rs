@@ -1,7 +1,7 @@
 //! Paces the jobs whose success enqueues follow-up jobs.
 //!
-//! Rejecting a follow-up job repeats its parent, so the parent must not start unless there is room. A handler's output
-//! is unknown until its report, so the recent reports of its kind serve as the estimate.
+//! A follow-up job that waits for an event should exist soon after its parent has run, so the parent does not start unless
+//! there is room. A handler's output is unknown until its report, so the recent reports of its kind serve as the estimate.
 
 use super::Claim;
 use super::pacing::RECHECK_AFTER;
@@ -34,8 +34,8 @@ impl Tenant {
 }
 
 impl Core {
-    /// Returns whether a job that is being admitted is part of its parent's success. Rejecting it would repeat the parent,
-    /// so it is accepted whenever it can wait on disk.
+    /// Returns whether a job that is being admitted is part of its parent's success. Such a job is accepted whenever
+    /// it can wait on disk.
     pub(crate) fn is_follow_up(&self, spec: &JobSpec) -> bool {
         self.entry.claim == Claim::Progress && spec.origin == Origin::Parent && spec.parent_step().is_none()
     }

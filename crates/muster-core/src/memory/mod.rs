@@ -22,6 +22,7 @@ pub(crate) use accounts::Overhead;
 pub use backlog::BacklogShortage;
 pub(crate) use budget::{Claim, Demand};
 pub use budget::{MemoryBudget, MemoryShortage};
+pub(crate) use deferral::STORED_SUCCESS;
 pub use deferral::Shortage;
 pub(crate) use job_size::{BacklogSize, BacklogUse};
 

@@ -73,7 +73,12 @@ impl Core {
         self.jobs[number].rare();
         self.effects
             .note(Effect::CheckpointKept, id(job), xxhash_rust::xxh3::xxh3_64(&data));
-        self.notes.set_checkpoint(JobCheckpointRow { job, said_at, data });
+        self.notes.set_checkpoint(JobCheckpointRow {
+            job,
+            said_at,
+            data,
+            success: None,
+        });
     }
 
     fn store_progress(&mut self, number: JobRef, said_at: Timestamp, progress: Progress) {

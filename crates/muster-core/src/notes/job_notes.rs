@@ -19,13 +19,13 @@ fn memory<'a>(
     logs: impl Iterator<Item = &'a JobLogRow>,
 ) -> u64 {
     let rows = logs.map(JobLogRow::memory).chain(progress.map(SaidRow::bytes));
-    let rows = rows.chain(checkpoint.map(|row| row.data.len() as u64));
+    let rows = rows.chain(checkpoint.map(JobCheckpointRow::bytes));
     rows.map(|bytes| ROW_MEMORY + bytes).sum()
 }
 
 impl JobCheckpointRow {
     pub(crate) fn memory(&self) -> u64 {
-        ROW_MEMORY + self.data.len() as u64
+        ROW_MEMORY + self.bytes()
     }
 }
 

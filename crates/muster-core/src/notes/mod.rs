@@ -17,7 +17,7 @@ use bytes::Bytes;
 pub use command::{Note, NoteReply, Progress};
 pub(crate) use job_notes::JobNotes;
 pub use log::{AttemptLog, JobLogRow, LOG_BYTES_MAX, Log, LogLine, NewLines};
-pub use row::{JobCheckpointRow, SaidRow};
+pub use row::{JobCheckpointRow, SaidRow, StoredSuccess};
 
 /// The memory overhead of a row of notes, in bytes.
 const ROW_MEMORY: u64 = 192;
@@ -52,7 +52,7 @@ impl Notes {
     }
 
     pub(crate) fn restore_checkpoint(&mut self, row: JobCheckpointRow) -> Result<(), String> {
-        self.bytes += row.data.len() as u64;
+        self.bytes += row.bytes();
         self.checkpoints.restore(row)
     }
 
@@ -82,14 +82,34 @@ impl Notes {
 
     fn set_checkpoint(&mut self, row: JobCheckpointRow) {
         self.forget_checkpoint(row.job);
-        self.bytes += row.data.len() as u64;
+        self.bytes += row.bytes();
         self.checkpoints.insert(row);
     }
 
     pub(crate) fn forget_checkpoint(&mut self, job: JobId) -> Option<JobCheckpointRow> {
         let row = self.checkpoints.remove(&job)?;
-        self.bytes -= row.data.len() as u64;
+        self.bytes -= row.bytes();
         Some(row)
+    }
+
+    /// Adds a success to the job's checkpoint, which must be resident.
+    pub(crate) fn put_success(&mut self, job: JobId, success: StoredSuccess) {
+        self.set_checkpoint(JobCheckpointRow {
+            job,
+            said_at: 0,
+            data: self.checkpoint(job),
+            success: Some(Box::new(success)),
+        });
+    }
+
+    pub(crate) fn success(&self, job: JobId) -> Option<&StoredSuccess> {
+        self.checkpoints.get(&job)?.success.as_deref()
+    }
+
+    pub(crate) fn forget_success(&mut self, job: JobId) {
+        if let Some(row) = self.forget_checkpoint(job).filter(|row| !row.data.is_empty()) {
+            self.set_checkpoint(JobCheckpointRow { success: None, ..row });
+        }
     }
 
     /// Removes the checkpoint and progress of a job that has finished, and returns its last progress.
@@ -144,7 +164,7 @@ impl Core {
     pub(crate) fn check_notes(&self) -> Result<(), String> {
         let notes = &self.notes;
         let with_progress = notes.progress.iter().map(|row| (row.job, row.bytes()));
-        let with_checkpoint = notes.checkpoints.iter().map(|row| (row.job, row.data.len() as u64));
+        let with_checkpoint = notes.checkpoints.iter().map(|row| (row.job, row.bytes()));
         let with_logs = notes.logs.iter().map(|row| (row.job, row.memory()));
         let mut bytes = 0;
         for (job, own) in with_progress.chain(with_checkpoint).chain(with_logs) {

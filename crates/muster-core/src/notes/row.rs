@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::command::Progress;
+use crate::jobs::job::JobSpec;
 use crate::protocol::ids::{JobId, LogIndex, Timestamp};
 
 /// The progress that the latest attempt of a live job has reported.
@@ -46,4 +47,24 @@ pub struct JobCheckpointRow {
     pub said_at: Timestamp,
     /// The checkpoint data, at most 64 KiB. Empty means that there is no checkpoint.
     pub data: Bytes,
+    /// The success that the job's last attempt reported, if there was no memory for its children.
+    pub success: Option<Box<StoredSuccess>>,
+}
+
+impl JobCheckpointRow {
+    pub(super) fn bytes(&self) -> u64 {
+        let of_success = |success: &StoredSuccess| {
+            success.result.len() as u64 + success.children.iter().map(JobSpec::memory).sum::<u64>()
+        };
+        self.data.len() as u64 + self.success.as_deref().map_or(0, of_success)
+    }
+}
+
+/// A reported success that has not been applied yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredSuccess {
+    /// The job's result.
+    pub result: Bytes,
+    /// The jobs to enqueue when the job finishes.
+    pub children: Vec<JobSpec>,
 }

@@ -131,9 +131,9 @@ impl Core {
     }
 
     /// Returns the waiting job that later enqueues with the same unique key modify: the next job in line for the key,
-    /// or else the key's holder if it is not running.
+    /// or else the key's holder if it is neither running nor waiting to apply its success.
     fn waiting_for_key(&self, taken: KeyClaims) -> Option<JobRef> {
-        let waits = |number: &JobRef| self.jobs[*number].run.is_none();
+        let waits = |number: &JobRef| self.jobs[*number].run.is_none() && !self.jobs[*number].has_stored_success();
         taken.next.or_else(|| self.resident_number(taken.holder).filter(waits))
     }
 

@@ -139,6 +139,19 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
                 job: JobId(7),
                 said_at: 1_700_000_000_810,
                 data: Bytes::from_static(b"page 3"),
+                success: None,
+            }),
+        ),
+        (
+            "row-job-checkpoint-with-success",
+            Row::JobCheckpoint(JobCheckpointRow {
+                job: JobId(7),
+                said_at: 0,
+                data: Bytes::new(),
+                success: Some(Box::new(StoredSuccess {
+                    result: Bytes::from_static(b"done"),
+                    children: vec![spec(8)],
+                })),
             }),
         ),
         (

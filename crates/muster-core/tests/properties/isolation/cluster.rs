@@ -1,6 +1,6 @@
 //! A small cluster with a worker for each tenant, which checks the invariant after every log entry.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use muster_core::*;
@@ -29,6 +29,8 @@ pub(super) struct Cluster {
     credits: BTreeMap<SessionId, u64>,
     /// The outcome of each attempt of the noisy tenant while its build is broken.
     broken: Option<AttemptOutcome>,
+    /// The jobs that have reported a success with children.
+    succeeded: BTreeSet<JobId>,
     to_redrive: Vec<Arc<JobRow>>,
     to_signal: Vec<JobId>,
     /// The number of steps that the noisy tenant has stored.
@@ -54,6 +56,7 @@ impl Cluster {
             running: BTreeMap::new(),
             credits: BTreeMap::new(),
             broken: None,
+            succeeded: BTreeSet::new(),
             to_redrive: Vec::new(),
             to_signal: Vec::new(),
             steps: 0,
@@ -134,7 +137,13 @@ impl Cluster {
         self.require(backlog_fits, "the backlog exceeds four times its limit");
         for event in applied.events {
             match event {
-                Event::Assigned(run) => drop(self.running.insert(run.lease, *run)),
+                Event::Assigned(run) => {
+                    self.require(
+                        !self.succeeded.contains(&run.spec.id),
+                        "a job ran again after its success",
+                    );
+                    self.running.insert(run.lease, *run);
+                }
                 Event::JobEnded(row) if row.state == JobState::Dead => self.to_redrive.push(row),
                 Event::StepChanged(row) if row.step.state == StepState::Pending && row.step.signal_number() != 0 => {
                     self.to_signal.push(row.job);
@@ -160,7 +169,6 @@ impl Cluster {
     /// Lets each running job take its next action.
     fn work(&mut self) {
         let (mut commands, mut waits, mut steps) = (Vec::new(), Vec::new(), Vec::new());
-        let mut parents = Vec::new();
         for run in self.running.clone().into_values() {
             let action = match self.broken.clone().filter(|_| &*run.spec.tenant == NOISY) {
                 Some(outcome) => Action::End(outcome),
@@ -176,24 +184,14 @@ impl Cluster {
                     commands.push(command);
                 }
                 Action::End(outcome) => {
-                    // The children of `subscribe` need memory, which other jobs can take while their parent runs.
-                    if matches!(outcome, AttemptOutcome::SucceededWith { .. }) && &*run.spec.kind != "subscribe" {
-                        parents.push(commands.len());
+                    if matches!(outcome, AttemptOutcome::SucceededWith { .. }) {
+                        self.succeeded.insert(run.spec.id);
                     }
                     commands.push(self.report(&run, outcome));
                 }
             }
         }
         let replies = self.apply(commands);
-        for reply in parents.into_iter().map(|at| &replies[at]) {
-            let Reply::Reported(replies) = reply else {
-                panic!("{reply:?}")
-            };
-            assert!(
-                !matches!(replies[0], ReportReply::Accepted(state) if state != JobState::Succeeded),
-                "a success became {reply:?}"
-            );
-        }
         self.steps += steps.iter().filter(|at| replies[**at] == Reply::Done).count() as u64;
         waits.retain(|(at, _)| is_refused(&replies[*at]));
         if !waits.is_empty() {

@@ -1,0 +1,203 @@
+//! Stores a success whose children do not fit in memory, and applies it when they do, so that the job never runs again.
+//!
+//! The success is part of the job's checkpoint, which nodes can evict. Until it is applied, the job is deferred.
+
+use super::children::refused;
+use super::report::Ending;
+use crate::collections::refs::{JobRef, LaneRef, TenantRef};
+use crate::core::Core;
+use crate::jobs::job::JobState;
+use crate::memory::STORED_SUCCESS;
+use crate::notes::StoredSuccess;
+use crate::protocol::ids::{LeaseId, Millis};
+use crate::protocol::reply::Refusal;
+
+/// The minimum time between two checks of whether a success fits.
+const RETRY_AFTER: Millis = 500;
+/// A check may read the job from disk, so a larger job waits longer: one more millisecond for this many bytes.
+const BYTES_PER_MILLISECOND: u64 = 512;
+
+impl Core {
+    /// Ends the current attempt as a success, but leaves the job unfinished.
+    pub(super) fn store_success(
+        &mut self,
+        number: JobRef,
+        success: StoredSuccess,
+        reported: (LeaseId, u64),
+    ) -> JobState {
+        let (tenant, id) = (self.tenant_of_job(number), self.jobs[number].spec.id);
+        self.jobs[number].rare();
+        self.notes.put_success(id, success);
+        // The jobs that can free the memory may need the job's turn in a full backlog.
+        self.tenants[tenant].row.finishing.retain(|(other, _)| *other != id);
+        self.mark_tenant(tenant);
+        self.end_attempt(number, Ending::SuccessStored, Some(reported))
+    }
+
+    /// Defers a job with a stored success, behind the other such jobs of its queue and kind.
+    pub(super) fn await_room_for_children(&mut self, number: JobRef) -> JobState {
+        let now = self.meta.now;
+        self.forget_returns(number);
+        self.move_job(number, JobState::Available, |job| job.available_at = now);
+        if !self.jobs[number].has_stored_success() {
+            self.move_to_marked_lane(number, STORED_SUCCESS);
+        }
+        JobState::Available
+    }
+
+    /// Applies the stored successes whose children fit now.
+    pub(super) fn apply_stored_successes(&mut self) {
+        if !self.examines_deferred_lanes() {
+            return;
+        }
+        for lane in self.dispatch.deferred.iter().copied().collect::<Vec<_>>() {
+            while let Some(number) = self.next_stored_success(lane) {
+                if !self.apply_stored_success(number) {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Returns the job whose stored success is due for a check. Finishing an earlier job may have removed the lane.
+    fn next_stored_success(&mut self, (tenant, lane): (TenantRef, LaneRef)) -> Option<JobRef> {
+        if !self.dispatch.deferred.contains(&(tenant, lane))
+            || self.dispatch.lanes()[lane].canary != STORED_SUCCESS
+            || !self.may_move_more()
+        {
+            return None;
+        }
+        let number = self.load_next_job(lane, 0)?;
+        let job = &self.jobs[number];
+        let due = job.available_at + RETRY_AFTER + self.load_size(job) / BYTES_PER_MILLISECOND;
+        (due <= self.meta.now).then_some(number)
+    }
+
+    /// Returns false if the children still do not fit.
+    fn apply_stored_success(&mut self, number: JobRef) -> bool {
+        self.count_move(number);
+        self.load_steps(number);
+        let id = self.jobs[number].spec.id;
+        let Some(StoredSuccess { result, mut children }) = self.notes.success(id).cloned() else {
+            return false;
+        };
+        children.retain_mut(|child| self.adopt(number, child));
+        match self.first_refused_child(number, &children) {
+            Some((_, Refusal::MemoryFull(_))) => {
+                self.await_room_for_children(number);
+                return false;
+            }
+            Some((at, refusal)) => {
+                self.notes.forget_success(id);
+                self.move_to_marked_lane(number, 0);
+                self.after_attempt(number, refused(at, &refusal, &self.refusal_text(&refusal)), None);
+            }
+            None => {
+                self.finish_with(number, children, |core| {
+                    core.after_attempt(number, Ending::Succeeded(result), None)
+                });
+            }
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::*;
+    use crate::*;
+
+    const WAITERS: std::ops::Range<u128> = 100..115;
+
+    /// Returns a cluster in which waiting jobs fill the memory, and `parent` has reported a success with two more.
+    fn with_stored_success(parent: JobSpec) -> Harness {
+        let mut bed = Harness::new();
+        bed.memory_limit = bed.core.memory() + (224 << 10);
+        bed.open(1, 9);
+        bed.enqueue(parent);
+        WAITERS.for_each(|id| bed.enqueue(waiter(id)));
+        let success = AttemptOutcome::SucceededWith {
+            result: "done".into(),
+            children: (2..7)
+                .map(|id| if id == 2 { contested(waiter(id)) } else { waiter(id) })
+                .collect(),
+        };
+        assert_eq!(bed.end(1, success), ReportReply::Accepted(JobState::Available));
+        bed
+    }
+
+    fn contested(mut spec: JobSpec) -> JobSpec {
+        let key = unique(0, "child", Until::Finished, OnConflict::Reject)
+            .extras
+            .unwrap()
+            .unique;
+        spec.extras.get_or_insert_default().unique = key;
+        spec
+    }
+
+    fn make_room(bed: &mut Harness) {
+        WAITERS.for_each(|id| bed.cancel(id));
+        bed.now += 1_000;
+        bed.one(Command::Tick);
+    }
+
+    #[test]
+    fn job_succeeds_without_another_attempt_when_its_children_fit() {
+        let mut parent = job(1);
+        parent.options.expires_in = 1_000;
+        let mut bed = with_stored_success(parent);
+        for _ in 0..20 {
+            bed.tick();
+            assert_eq!(
+                (bed.started(), bed.state(1), bed.state(2)),
+                (vec![], Some(JobState::Available), None)
+            );
+        }
+        assert_eq!(bed.core.paced_jobs(bed.row(1).tenant), 1);
+
+        make_room(&mut bed);
+
+        let row = bed.ended(1);
+        assert_eq!(
+            (row.state, &*row.result, row.attempts),
+            (JobState::Succeeded, &b"done"[..], 1)
+        );
+        assert_eq!(row.past.last().map(|attempt| attempt.end), Some(AttemptEnd::Succeeded));
+        assert_eq!(bed.made().len(), 5);
+    }
+
+    #[test]
+    fn later_enqueue_does_not_replace_the_payload_of_a_job_that_has_run() {
+        let call = |id| unique(id, "report", Until::Finished, OnConflict::Replace);
+        let mut bed = with_stored_success(call(1));
+        bed.cancel(WAITERS.start);
+        bed.enqueue(call(9));
+        assert_eq!(bed.state(9), Some(JobState::Blocked));
+        make_room(&mut bed);
+        assert_eq!((bed.ended(1).state, bed.started()), (JobState::Succeeded, vec![9]));
+    }
+
+    #[test]
+    fn child_that_is_rejected_later_fails_the_attempt() {
+        let mut bed = with_stored_success(job(1));
+        bed.cancel(WAITERS.start);
+        bed.enqueue(contested(job(9)));
+        make_room(&mut bed);
+        let row = bed.row(1);
+        assert_eq!(
+            (row.state, &*row.error.unwrap().class),
+            (JobState::Retrying, CHILD_REFUSED)
+        );
+        assert_eq!(bed.state(3), None);
+        assert!((0..20).any(|_| bed.tick() > 0 && bed.started() == [1]));
+    }
+
+    #[test]
+    fn cancellation_discards_a_stored_success() {
+        let mut bed = with_stored_success(job(1));
+        bed.cancel(1);
+        assert_eq!(bed.ended(1).state, JobState::Cancelled);
+        make_room(&mut bed);
+        assert_eq!((bed.core.live().total(), bed.core.backlog_bytes()), (0, 0));
+    }
+}
