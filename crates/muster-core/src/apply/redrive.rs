@@ -31,19 +31,25 @@ impl Core {
         spec.origin = Origin::Redrive;
         self.load_key_holders(tenant, &spec);
         self.yield_unique_key(tenant, &mut spec, from);
-        let claim = if self.is_exempt_from_quota(tenant, &spec, Some(from)) {
-            Claim::Progress
-        } else if by != 0 && self.is_queue_or_kind_idle(tenant, &spec) {
-            // The jobs that fill the limits may be waiting for a later job of this bulk redrive.
-            Claim::Derived
-        } else {
-            Claim::New
-        };
+        let claim = self.claim_of_redrive(tenant, &spec, self.is_exempt_from_quota(tenant, &spec, Some(from)));
         let enqueued = self.with_claim(claim, |core| core.enqueue_from(spec, Some(from)))?;
         if !enqueued.existed {
             self.count_redriven(by);
         }
         Ok(enqueued)
+    }
+
+    /// Returns the claim of a redriven job, or of a workflow retry that starts with this job. `unblocks` is true if other
+    /// jobs are blocked behind the original.
+    pub(crate) fn claim_of_redrive(&self, tenant: TenantRef, spec: &JobSpec, unblocks: bool) -> Claim {
+        if unblocks {
+            Claim::Progress
+        } else if self.is_queue_or_kind_idle(tenant, spec) {
+            // The jobs that fill the limits may be waiting for this job, or for a later job of its bulk redrive.
+            Claim::Derived
+        } else {
+            Claim::New
+        }
     }
 
     /// Returns whether a job's queue or kind has no available or running job, so that no similar job is about to make room.
@@ -161,6 +167,49 @@ mod tests {
         assert!(!is_accepted(THIRD_RELEASE, strict(job(2))));
         assert!(is_accepted(LEVEL_MAX, strict(job(2))));
         assert!(!is_accepted(LEVEL_MAX, job(2)));
+    }
+
+    /// Returns a cluster with a dead job, in which `fill` has enqueued jobs that do not start.
+    fn with_dead_job(level: u32, fill: impl FnOnce(&mut Harness)) -> (Harness, JobRow) {
+        let mut bed = Harness::at_level(level);
+        bed.open(1, 1);
+        bed.enqueue(job(1));
+        bed.end(1, failed(false, 0));
+        let dead = bed.ended(1);
+        fill(&mut bed);
+        (bed, dead)
+    }
+
+    #[test]
+    fn full_quota_of_waiting_jobs_admits_one_redrive_at_a_time() {
+        for level in [FOURTH_RELEASE, LEVEL_MAX] {
+            let (mut bed, dead) = with_dead_job(level, |bed| {
+                bed.jobs_max(1);
+                bed.enqueue(waiter(2));
+            });
+            let accepted = [11, 12].map(|id| matches!(bed.redrive(&dead, id), Reply::Enqueued(_)));
+            assert_eq!(accepted, [level == LEVEL_MAX, false]);
+        }
+    }
+
+    #[test]
+    fn later_backlog_of_another_tenant_does_not_block_a_redrive() {
+        let (mut bed, dead) = with_dead_job(LEVEL_MAX, |bed| {
+            (bed.backlog_limit, bed.comparisons_left) = (1 << 20, 0);
+            bed.set_tenant("other", TenantSettings::default());
+            for (tenant, ids) in [("default", 100..200), ("other", 200..210)] {
+                let tenant = Name::from(tenant);
+                let enqueue = |id| {
+                    Command::Enqueue(Box::new(JobSpec {
+                        tenant: tenant.clone(),
+                        ..waiter(id)
+                    }))
+                };
+                bed.all(ids.map(enqueue).collect());
+            }
+        });
+        assert_eq!((bed.state(199), bed.state(209)), (None, Some(JobState::Blocked)));
+        assert!(matches!(bed.redrive(&dead, 11), Reply::Enqueued(_)));
     }
 
     #[test]

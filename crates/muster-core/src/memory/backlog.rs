@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::budget::{Claim, allowance};
+use super::budget::Claim;
 use crate::collections::refs::TenantRef;
 use crate::core::Core;
 use crate::protocol::ids::{Name, TenantId};
@@ -50,10 +50,12 @@ impl Core {
         let room = limit
             .saturating_sub(others.enqueued)
             .min(self.legacy_backlog_room(limit, others));
-        let allowed = match claim {
-            Claim::New => allowance(room),
-            _ => claim.part_of(room) + owner.backlog.size.growth,
+        let growth = if claim == Claim::New {
+            0
+        } else {
+            owner.backlog.size.growth
         };
+        let allowed = claim.allowance(room, limit) + growth;
         if held + wanted <= allowed {
             return Ok(());
         }

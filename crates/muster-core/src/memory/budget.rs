@@ -30,7 +30,7 @@ pub(crate) enum Claim {
     /// Work that has not been accepted yet.
     #[default]
     New,
-    /// Schedule runs, the children of steps, batch extensions, bulk redrives, and the diagnostics of accepted jobs.
+    /// Schedule runs, the children of steps, batch extensions, redrives, and the diagnostics of accepted jobs.
     Derived,
     /// The waits of running jobs, and the reservations for their follow-up jobs.
     Wait,
@@ -46,7 +46,7 @@ impl Claim {
 
     /// Returns how much a tenant may hold of the `room` that the other tenants have left. They may have reduced
     /// it since the work was accepted, so such work may also use all but the last few percent of the `limit`.
-    fn allowance(self, room: u64, limit: u64) -> u64 {
+    pub(super) fn allowance(self, room: u64, limit: u64) -> u64 {
         match self {
             Self::New => allowance(room),
             _ => room

@@ -158,7 +158,7 @@ fn handler_that_finishes_while_blocked_does_not_make_workflow_retryable() {
 }
 
 #[test]
-fn only_unblocking_retry_may_exceed_quota() {
+fn retry_may_exceed_quota_only_if_no_similar_job_can_free_it() {
     let is_accepted = |other: JobSpec| {
         at_both_levels(|bed| {
             bed.jobs_max(2);
@@ -195,4 +195,5 @@ fn only_unblocking_retry_may_exceed_quota() {
     };
     assert_eq!(is_accepted(strict(job(0))), [false, true]);
     assert_eq!(is_accepted(job(0)), [false, false]);
+    assert_eq!(is_accepted(waiter(0)), [false, true]);
 }

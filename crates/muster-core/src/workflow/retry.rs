@@ -12,7 +12,7 @@ use crate::core::Core;
 use crate::event::{KeptEventRow, NewEvent, ReceivedEvent};
 use crate::jobs::job::{JobSpec, JobState};
 use crate::level::Feature;
-use crate::memory::{Claim, Demand};
+use crate::memory::Demand;
 use crate::protocol::hash::{Effect, text};
 use crate::protocol::ids::{JobId, Millis, TenantId};
 use crate::protocol::reply::{Refusal, Reply};
@@ -68,7 +68,7 @@ impl Core {
                     Refusal::QuotaExceeded { .. } | Refusal::BacklogFull(_) | Refusal::OtherItemRefused { .. }
                 )
         };
-        let claim = if is_exempt { Claim::Progress } else { Claim::New };
+        let claim = self.claim_of_redrive(tenant, &retry.jobs[0], is_exempt);
         if let Some(refusals) = self.with_claim(claim, |core| core.refuse_all(&retry.jobs))
             && !refusals.iter().all(is_waived)
         {

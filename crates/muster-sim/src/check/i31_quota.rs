@@ -118,8 +118,8 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     }
 
                     findings.count_checked(1);
-                    // Only the rate is a strict bound for a bulk redrive, which the other quotas pace.
-                    let is_paced = job.redrives.is_some() && job.member.is_none() && job.extras.retry != 0;
+                    // Only the rate is a strict bound for a redrive or a workflow retry, which the other quotas pace.
+                    let is_paced = job.redrives.is_some() || (job.member.is_some() && job.extras.retry != 0);
                     let within = |used: u64, max: u64| is_paced || max == 0 || used <= max;
                     if !within(tenant.jobs, quota.jobs_max) || !within(tenant.bytes, quota.bytes_max) || !in_time {
                         findings.add_violation([entry.line], || {

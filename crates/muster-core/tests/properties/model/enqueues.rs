@@ -81,7 +81,8 @@ impl Model {
         known: MemoryFloors,
         from: Option<JobId>,
     ) -> Check {
-        let verdict = if self.unblocks(spec, from) {
+        let is_paced = from.is_some() && answer.is_ok() && self.may_pace_redrive(spec);
+        let verdict = if is_paced || self.unblocks(spec, from) {
             self.predict_enqueue_ignoring_quota(spec, known)
         } else {
             self.predict_enqueue(spec, known)

@@ -61,6 +61,20 @@ impl Model {
             || rate.is_some_and(|rate| !rate.allows(self.now, 1))
     }
 
+    /// Returns true if a redrive may exceed the quota, because its queue or kind may have no available or running job.
+    pub fn may_pace_redrive(&self, spec: &JobSpec) -> bool {
+        let is_active = |state: &JobState| matches!(state, JobState::Available | JobState::Running);
+        let tenant = self.tenant(&spec.tenant).map(|tenant| tenant.id);
+        let own = self
+            .jobs
+            .iter()
+            .filter(|job| Some(job.tenant) == tenant && job.is_live());
+        let active: Vec<_> = own.filter(|job| job.states.iter().all(is_active)).collect();
+        Feature::Pacing.is_active_at(self.level)
+            && (active.iter().all(|job| job.spec.queue != spec.queue)
+                || active.iter().all(|job| job.spec.kind != spec.kind))
+    }
+
     pub fn take_enqueue_token(&mut self, tenant: TenantId) {
         let (now, keeps_debt) = (self.now, !Feature::Pacing.is_active_at(self.level));
         if let Some(rate) = &mut self.tenant_of(tenant).enqueue_rate
