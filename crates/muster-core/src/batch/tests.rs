@@ -245,7 +245,7 @@ fn loader_extends_its_batch_despite_limits_and_suspension() {
         Entrance::Attempt(loader.lease.unwrap().id),
     );
     added.extras.get_or_insert_default().parent = Some(JobId(1));
-    added.origin = Origin::Parent;
+    (added.origin, added.payload.data) = (Origin::Parent, vec![0; 20_000].into());
     bed.one(Command::EnqueueMany {
         jobs: vec![added],
         all_or_nothing: true,

@@ -209,7 +209,7 @@ impl Core {
         }
         let is_follow_up = self.is_follow_up(spec);
         let is_pinned = spec.wait().is_some()
-            || if is_follow_up {
+            || if is_follow_up || spec.extends_batch() {
                 spec.pins_deferred_job_of(size)
             } else {
                 spec.pins_job_of(size)
