@@ -57,11 +57,28 @@ enum PartOutcome {
 /// repeatedly, and reuses these copies.
 type Copies = HashMap<JobId, Blob>;
 
+/// The leader's state for one running bulk redrive.
+struct Progress {
+    sorting: Sorting,
+    /// The number of jobs in the next part. It starts again at one after a rejection, so that a blocked redrive does not
+    /// fill the log with rejected jobs.
+    part_size: u32,
+}
+
+impl Default for Progress {
+    fn default() -> Self {
+        Self {
+            sorting: Sorting::default(),
+            part_size: JOBS_MAX,
+        }
+    }
+}
+
 /// The leader's periodic task that advances all running bulk redrives.
 #[derive(Default)]
 pub(super) struct Redrives {
     copies: Copies,
-    sortings: HashMap<RedriveId, Sorting>,
+    running: HashMap<RedriveId, Progress>,
     /// The delay until the next run of this task, as determined by the previous run.
     pause: Option<Duration>,
 }
@@ -70,7 +87,7 @@ impl LeaderTask for Redrives {
     const FAILURE: &'static str = "could not run the bulk redrives; retrying";
 
     async fn run_once(&mut self, api: &Api) -> Result<(), Error> {
-        self.pause = Some(api.redrive_parts(&mut self.copies, &mut self.sortings).await);
+        self.pause = Some(api.redrive_parts(&mut self.copies, &mut self.running).await);
         Ok(())
     }
 
@@ -85,17 +102,17 @@ impl LeaderTask for Redrives {
 impl Api {
     /// Processes a limited number of jobs of each running bulk redrive, so that no redrive waits for another to finish.
     /// Returns the delay until the next round.
-    async fn redrive_parts(&self, copies: &mut Copies, sortings: &mut HashMap<RedriveId, Sorting>) -> Duration {
+    async fn redrive_parts(&self, copies: &mut Copies, running: &mut HashMap<RedriveId, Progress>) -> Duration {
         let (mut pause, now) = (POLL_INTERVAL, self.raft().clock());
         copies.retain(|_, blob| now < blob.stored_at + BLOB_WAIT_MAX / 2);
-        // Keep the sorting state only for redrives that are still running.
-        let mut earlier = std::mem::take(sortings);
+        // Keep the state only for redrives that are still running.
+        let mut earlier = std::mem::take(running);
         let is_active = |row: &&RedriveRow| row.ended_at == 0;
         let rows = |core: &Core| core.redrives().filter(is_active).cloned().collect::<Vec<_>>();
         for row in self.raft().read(rows) {
             let id = row.what.id;
-            let sorting = sortings.entry(id).or_insert(earlier.remove(&id).unwrap_or_default());
-            match self.redrive_part(&row, copies, sorting).await {
+            let progress = running.entry(id).or_insert(earlier.remove(&id).unwrap_or_default());
+            match self.redrive_part(&row, copies, progress).await {
                 Ok(PartOutcome::Done) => pause = Duration::ZERO,
                 Ok(PartOutcome::Waits) => {}
                 Err(error) => {
@@ -113,13 +130,11 @@ impl Api {
         &self,
         row: &RedriveRow,
         copies: &mut Copies,
-        sorting: &mut Sorting,
+        Progress { sorting, part_size }: &mut Progress,
     ) -> Result<PartOutcome, Error> {
         let deadline = Instant::now() + TIMEOUT;
         let what = &row.what;
-        // A blocked redrive retries with a single job.
-        let most = if row.waits.is_empty() { JOBS_MAX } else { 1 };
-        let most = row.allowance(self.raft().clock(), most);
+        let most = row.allowance(self.raft().clock(), *part_size);
         if what.limit != 0 && row.revived >= what.limit {
             return self.advance(row, None, &PartResult::default(), deadline).await;
         }
@@ -155,6 +170,11 @@ impl Api {
         let Some(page) = page else { return Ok(PartOutcome::Done) };
         let (mut visits, next) = self.prepare_part(row, page, searched, copies, deadline).await?;
         let mut tried = self.propose_part(row.what.id, &mut visits, deadline).await?;
+        *part_size = if tried.waits.is_empty() {
+            (*part_size * 2).min(JOBS_MAX)
+        } else {
+            1
+        };
         // The position advances to just before the first job that has to be tried again.
         let settled = visits.iter().take_while(|visit| visit.spec.is_none()).count();
         let to = match settled.checked_sub(1) {
