@@ -125,6 +125,8 @@ pub const EVENT_RETENTION_MAX: Millis = 24 * 3_600_000;
 
 /// The maximum number of steps that a job's handler can store or open.
 pub const STEPS_MAX: usize = 1_000;
+/// The maximum size of a job's result, in bytes.
+pub const RESULT_BYTES_MAX: usize = 256 << 10;
 /// The maximum size of a step's result or a signal's payload, in bytes.
 pub const STEP_BYTES_MAX: usize = 256 << 10;
 /// The maximum total size of the names, results and errors of a job's steps, in bytes.

@@ -38,8 +38,8 @@ pub(crate) trait Consensus: Send + Sync + 'static {
     /// Returns the index of the last log entry that this node may have received before it started. See
     /// [`Raft::received_before_start`].
     fn received_before_start(&self) -> LogIndex;
-    /// Returns a finished job, unless it is no longer retained or cannot be read.
-    fn finished_job(&self, id: JobId) -> BoxFuture<'_, Option<Arc<JobRow>>>;
+    /// Returns a finished job, unless it is no longer retained.
+    fn finished_job(&self, id: JobId) -> BoxFuture<'_, Result<Option<Arc<JobRow>>, String>>;
     /// Calls `visit` once with this node's applied state.
     fn with_core(&self, visit: &mut dyn FnMut(&Core));
 }
@@ -88,17 +88,15 @@ impl Consensus for Raft {
         Raft::available_since(self)
     }
 
-    fn finished_job(&self, id: JobId) -> BoxFuture<'_, Option<Arc<JobRow>>> {
+    fn finished_job(&self, id: JobId) -> BoxFuture<'_, Result<Option<Arc<JobRow>>, String>> {
         Box::pin(async move {
             if let Lookup::Ready(Some(row)) = self.read(|core| core.job(id)) {
-                return Some(row);
+                return Ok(Some(row));
             }
             let history = self.store().state().clone();
-            let read = tokio::task::spawn_blocking(move || history.history_job(id))
-                .await
-                .ok()?;
-            read.inspect_err(|error| tracing::warn!(job = %id, %error, "could not read a finished job"))
-                .ok()?
+            let read = tokio::task::spawn_blocking(move || history.history_job(id)).await;
+            read.map_err(|error| error.to_string())?
+                .map_err(|error| error.to_string())
         })
     }
 

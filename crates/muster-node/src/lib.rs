@@ -66,6 +66,3 @@ pub use session::{
 };
 pub use traces::TracingOptions;
 pub use watch::{JobChange, JobWatch};
-
-/// Maximum size of a job's result, in bytes.
-pub const RESULT_BYTES_MAX: usize = 256 << 10;

@@ -229,8 +229,8 @@ impl Consensus for FakeConsensus {
         Some(self.started)
     }
 
-    fn finished_job(&self, id: JobId) -> BoxFuture<'_, Option<Arc<JobRow>>> {
-        Box::pin(async move { self.job(id) })
+    fn finished_job(&self, id: JobId) -> BoxFuture<'_, Result<Option<Arc<JobRow>>, String>> {
+        Box::pin(async move { Ok(self.job(id)) })
     }
 
     fn has_leader(&self) -> bool {

@@ -71,7 +71,7 @@ pub const FETCH_WAIT_MAX: Millis = 60_000;
 /// Default time that a fetch call waits for jobs.
 pub const FETCH_WAIT_DEFAULT: Millis = 20_000;
 /// Maximum size of a job's result, in bytes.
-pub const RESULT_BYTES_MAX: usize = muster_node::RESULT_BYTES_MAX;
+pub const RESULT_BYTES_MAX: usize = muster_core::ranges::RESULT_BYTES_MAX;
 /// Maximum size of a job checkpoint: 64 KiB plus encryption overhead.
 pub const CHECKPOINT_BYTES_MAX: usize = (64 << 10) + 256;
 /// Maximum length of the name of the unit in which a job reports its progress, in bytes. Longer text is truncated.

@@ -15,9 +15,10 @@ use crate::protocol::command_size::session_bytes;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{LeaseId, Millis, Name, SessionId, Timestamp};
 use crate::protocol::reply::{Assignment, Refusal};
+use crate::ranges::RESULT_BYTES_MAX;
 use crate::step::Step;
 use crate::storage::row::SessionRow;
-use crate::workflow::ParentEnd;
+use crate::workflow::{PARENT_RESULTS_MAX, ParentEnd};
 
 /// How long the session that represents a polling worker between calls (its poller) is retained after its last fetch
 /// command. A worker without jobs renews its poller after half of this time.
@@ -115,7 +116,12 @@ impl Core {
         let mut bytes = 0;
         let jobs = self.assignments(session).into_iter().enumerate();
         let fitting = jobs.take_while(|(at, job)| {
-            bytes += data_bytes(job);
+            bytes += data_bytes(job)
+                + if self.has(Feature::Pacing) {
+                    omitted_bytes(job)
+                } else {
+                    0
+                };
             *at == 0 || bytes <= FETCH_BYTES_MAX
         });
         fitting.map(|(_, job)| job.lease).collect()
@@ -207,4 +213,10 @@ fn data_bytes(job: &Assignment) -> u64 {
     let steps: usize = job.steps.iter().map(step_bytes).sum();
     let parents: usize = job.parents.iter().map(ParentEnd::bytes).sum();
     job.spec.bytes() + job.spec.bytes_to_fetch() + (job.checkpoint.len() + steps + parents) as u64
+}
+
+/// Returns an upper bound on the size of the parents' results that a node adds to a job from the history.
+fn omitted_bytes(job: &Assignment) -> u64 {
+    let omitted = job.parents.iter().filter(|parent| parent.left_out).count();
+    (omitted * RESULT_BYTES_MAX).min(PARENT_RESULTS_MAX) as u64
 }

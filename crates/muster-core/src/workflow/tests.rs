@@ -717,3 +717,22 @@ fn steps_are_retained_as_long_as_their_workflow_can_be_retried() {
     assert_eq!(days(dead()), (0, 14));
     assert_eq!(days(succeeded()), (0, 0));
 }
+
+#[test]
+fn fetch_allows_for_the_results_that_a_node_adds() {
+    let mut bed = Harness::new();
+    let after_first: &[(u32, Need)] = &[(0, Need::Succeeded)];
+    let steps: Vec<_> = std::iter::once(&[][..]).chain([after_first; 9]).collect();
+    bed.one(run(graph(&steps)));
+    bed.open(1, 1);
+    bed.memory_limit = 100;
+    let result = vec![0; 250_000].into();
+    bed.end(at(0), AttemptOutcome::Succeeded { result });
+    bed.memory_limit = 0;
+
+    let mut session = hello(2, bed.index);
+    session.class.slots = 9;
+    bed.one(LeaseCommand::Fetch { session, lease_for: 0 }.into());
+
+    assert_eq!(bed.core.assignments(SessionId(2)).len(), 3);
+}

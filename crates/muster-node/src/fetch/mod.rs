@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_core::{
-    Assignment, AttemptOutcome, AttemptReport, Command, Feature, LeaseCommand, Millis, Refusal, Reply, ReportReply,
-    SessionId, SessionSpec, poller_id,
+    Assignment, AttemptReport, Command, Feature, LeaseCommand, Millis, Refusal, Reply, ReportReply, SessionId,
+    SessionSpec, poller_id,
 };
 use muster_raft::ProposeError;
 use tokio::time::Instant;
@@ -24,7 +24,7 @@ use crate::error::Error;
 use crate::metrics;
 use crate::notes::flush_notes_of;
 use crate::propose::{RetryOutcome, propose_with_retries};
-use crate::session::{ReportAck, SessionHello, add_omitted_results, message_bytes, with_payload};
+use crate::session::{ReportAck, SessionHello, with_omitted_results, with_payload};
 
 /// The timeout for the command that leases jobs to a polling worker to commit and be applied on this node.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -141,30 +141,23 @@ async fn lease(
     let now = context.consensus.clock();
     metrics::waited(leased.iter().map(|job| now.saturating_sub(job.available_at)));
     let source = context.hub.payloads();
-    let mut room = worker
-        .message_bytes_max
-        .saturating_sub(leased.iter().map(message_bytes).sum());
-    let loading = leased
-        .into_iter()
-        .map(|job| with_payload(source.as_ref(), job, worker.message_bytes_max));
+    let source = source.as_ref();
+    let loading = leased.into_iter().map(|job| async move {
+        let job = with_payload(source, job, worker.message_bytes_max).await?;
+        // Below this level, the size of the response does not allow for omitted results.
+        if !context.has(Feature::Pacing) {
+            return Ok(job);
+        }
+        with_omitted_results(&*context.consensus, job, worker.message_bytes_max).await
+    });
     let mut jobs = Vec::new();
     for loaded in futures::future::join_all(loading).await {
-        let ending = match loaded {
-            Ok(mut job) => {
-                if add_omitted_results(&*context.consensus, &mut job, &mut room).await || jobs.is_empty() {
-                    jobs.push(job);
-                    continue;
-                }
-                // The job's results fit into a later response.
-                AttemptReport {
-                    job: job.spec.id,
-                    lease: job.lease,
-                    outcome: AttemptOutcome::Preempted,
-                }
+        match loaded {
+            Ok(job) => jobs.push(job),
+            Err(failure) => {
+                report(context, failure, Instant::now() + FETCH_TIMEOUT).await?;
             }
-            Err(failure) => failure,
-        };
-        report(context, ending, Instant::now() + FETCH_TIMEOUT).await?;
+        }
     }
     undelivered.1 = None;
     Ok(jobs)

@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::{Bytes, BytesMut};
 use muster_core::AttemptOutcome;
+use muster_core::ranges::RESULT_BYTES_MAX;
 use muster_text::duration;
 use reqwest::{RequestBuilder, Response, Url};
 use tokio::time::Instant;
@@ -13,7 +14,6 @@ use super::connections::Connections;
 use super::handler::{HandlerError, JobContext};
 use super::http::CONNECT_TIMEOUT;
 use super::outcome::{EndpointResponse, outcome_of};
-use crate::RESULT_BYTES_MAX;
 
 /// An HTTP worker resends a request if a reused connection closes within this time, because the endpoint closed it for
 /// being idle. A later close means that the endpoint had started on the job.

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures::FutureExt;
+use muster_core::ranges::RESULT_BYTES_MAX;
 use muster_core::{Assignment, AttemptOutcome, AttemptReport, JobId, LeaseId, Millis, Note};
 use muster_text::duration;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio_util::sync::CancellationToken;
 
 use super::handler::{Handler, HandlerError, JobContext, WorkerDefinition};
-use crate::RESULT_BYTES_MAX;
 use crate::context::Context;
 use crate::error::Error;
 use crate::session::open_local_session;

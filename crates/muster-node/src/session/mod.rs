@@ -27,7 +27,7 @@ pub(crate) use actor::{SessionActor, SessionArgs, close_without_actor};
 pub(crate) use open::{open_local_session, open_session};
 pub(crate) use outages::Outages;
 pub(crate) use outbox::Delivery;
-pub(crate) use parents::add_omitted_results;
+pub(crate) use parents::with_omitted_results;
 pub(crate) use payloads::with_payload;
 pub(crate) use reconcile::reconcile;
 pub(crate) use reconnect::silence_max;

@@ -1,30 +1,47 @@
 //! Reads the results of a workflow job's parents from the history, if the cluster had no room for them in memory.
 
-use muster_core::{Assignment, JobError, JobState, PARENT_RESULTS_MAX, ParentEnd};
+use muster_core::{Assignment, AttemptOutcome, AttemptReport, JobError, JobState, PARENT_RESULTS_MAX, ParentEnd};
 
+use super::outbox::FRAMING;
+use super::size::message_bytes;
 use crate::consensus::Consensus;
 
-/// Adds omitted results to a job until the next one exceeds the limit per attempt or `room`, which it reduces.
-/// Returns false if `room` was too small.
-pub(crate) async fn add_omitted_results(consensus: &dyn Consensus, job: &mut Assignment, room: &mut usize) -> bool {
-    let mut total: usize = job.parents.iter().map(ParentEnd::bytes).sum();
+/// Adds the omitted results that fit into the limit per attempt and into a message of `bytes_max`. If the history cannot be
+/// read, returns the report that postpones the job.
+pub(crate) async fn with_omitted_results(
+    consensus: &dyn Consensus,
+    mut job: Assignment,
+    bytes_max: usize,
+) -> Result<Assignment, AttemptReport> {
+    let present: usize = job.parents.iter().map(ParentEnd::bytes).sum();
+    let mut room = PARENT_RESULTS_MAX
+        .saturating_sub(present)
+        .min(bytes_max.saturating_sub(FRAMING + message_bytes(&job)));
     for parent in job.parents.iter_mut().filter(|parent| parent.left_out) {
-        let Some(row) = consensus.finished_job(parent.job).await else {
-            continue;
+        let row = match consensus.finished_job(parent.job).await {
+            Ok(Some(row)) => row,
+            Ok(None) => continue,
+            Err(error) => {
+                let why = JobError {
+                    class: "ResultUnavailable".into(),
+                    message: format!("could not read the result of job {}: {error}", parent.job).into(),
+                    details: "".into(),
+                };
+                return Err(AttemptReport {
+                    job: job.spec.id,
+                    lease: job.lease,
+                    outcome: AttemptOutcome::Snoozed { delay: 0, why },
+                });
+            }
         };
         let error = row.error.clone().filter(|_| row.state != JobState::Succeeded);
-        let complete = ParentEnd {
-            result: row.result.clone(),
-            error: error.map(JobError::without_details),
-            left_out: false,
-            ..parent.clone()
-        };
-        total += complete.bytes();
-        if total > PARENT_RESULTS_MAX || complete.bytes() > *room {
-            return total > PARENT_RESULTS_MAX;
+        (parent.result, parent.error) = (row.result.clone(), error.map(JobError::without_details));
+        parent.left_out = false;
+        parent.fit(&mut room);
+        // A job can have thousands of parents, and each read delays its start.
+        if parent.left_out {
+            break;
         }
-        *room -= complete.bytes();
-        *parent = complete;
     }
-    true
+    Ok(job)
 }

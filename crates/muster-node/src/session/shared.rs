@@ -17,8 +17,8 @@ use tokio::time::Instant;
 
 use super::actor::SessionMsg;
 use super::inbox::{Inbox, NextProposal};
-use super::outbox::{Delivery, FRAMING, Held, Outbox};
-use super::parents::add_omitted_results;
+use super::outbox::{Delivery, Held, Outbox};
+use super::parents::with_omitted_results;
 use super::payloads::{PayloadSource, with_payload};
 use super::reconnect::silence_max;
 use super::size::{message_bytes, too_large};
@@ -190,13 +190,15 @@ impl SharedSession {
     }
 
     /// Loads a job's payload and its parents' results, and queues the job for delivery.
-    async fn fetch(self: Arc<Self>, mut job: Assignment) {
+    async fn fetch(self: Arc<Self>, job: Assignment) {
         let (lease, slots) = (job.lease, u64::from(job.spec.options.slots));
-        if let Some(consensus) = self.consensus.as_ref().and_then(Weak::upgrade) {
-            let mut room = self.message_bytes_max.saturating_sub(FRAMING + message_bytes(&job));
-            add_omitted_results(&*consensus, &mut job, &mut room).await;
+        let mut loaded = with_payload(self.payloads.as_ref(), job, self.message_bytes_max).await;
+        if let Some(consensus) = self.consensus.as_ref().and_then(Weak::upgrade)
+            && let Ok(job) = loaded
+        {
+            loaded = with_omitted_results(&*consensus, job, self.message_bytes_max).await;
         }
-        match with_payload(self.payloads.as_ref(), job, self.message_bytes_max).await {
+        match loaded {
             Ok(job) => self.outbox.lock().arrive(job),
             Err(report) => {
                 if self.outbox.lock().withdraw(lease) {
