@@ -153,7 +153,12 @@ mod tests {
                 (vec![], Some(JobState::Available), None)
             );
         }
-        assert_eq!(bed.core.paced_jobs(bed.row(1).tenant), 1);
+        let tenant = bed.row(1).tenant;
+        let reasons = bed.core.explain(tenant, JobId(1)).unwrap().reasons;
+        assert_eq!(
+            (bed.core.paced_jobs(tenant), reasons),
+            (1, vec![WaitReason::Shortage(Shortage::Memory)])
+        );
 
         make_room(&mut bed);
 

@@ -90,6 +90,9 @@ impl Core {
         if job.state == JobState::Running {
             return Vec::new();
         }
+        if job.has_stored_success() && job.state == JobState::Available {
+            return vec![WaitReason::Shortage(Shortage::Memory)];
+        }
         let mut reasons = Vec::new();
         if matches!(job.state, JobState::Scheduled | JobState::Retrying) {
             reasons.push(WaitReason::NotDue {
