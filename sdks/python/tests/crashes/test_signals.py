@@ -56,7 +56,9 @@ def test_sighup_is_ignored_under_nohup(start_worker, set_sighup, queue):
     assert "Shutting down" not in worker.log()
 
 
-def test_subprocess_that_uses_the_terminal_does_not_stop_the_handlers(app, cluster, queue, tmp_path):
+def test_subprocess_that_uses_the_terminal_does_not_stop_the_handlers(app, cluster, queue, tmp_path, set_sighup):
+    # Only the hangup of its terminal stops this worker.
+    set_sighup(signal.SIG_DFL)
     in_terminal = ["-c", "import pty, sys; pty.spawn([sys.executable, *sys.argv[1:]])", "-m", "muster", "work"]
     with WorkerProcess(tmp_path, "jobs:app", "-q", queue, program=in_terminal, MUSTER_ADDRESS=cluster.address):
         assert jobs.configure_terminal.using(queue=queue).enqueue().result(TIMEOUT) == 0
