@@ -268,6 +268,8 @@ features! {
         /// Nodes also evict the first jobs of lanes, ordering keys that dead jobs hold, and the completed steps of pinned
         /// jobs.
         FullEviction,
+        /// Workers number the notes of an attempt, so that a resent or delayed note does not count as a new one.
+        NumberedNotes,
         /// A limit on memory, the backlog or a quota rejects new work, and only delays accepted work.
         Pacing,
         /// A restore ends the visibility timeout of each received SQS message, so that the receive counts.

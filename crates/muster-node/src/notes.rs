@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_core::{AttemptReport, Command, JobId, LeaseId, Note, NoteReply, Reply, SessionId, Timestamp};
+use muster_core::{AttemptReport, Command, Feature, JobId, LeaseId, Note, NoteReply, Reply, SessionId, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -132,7 +132,10 @@ impl State {
             .waiting
             .entry((note.lease, note.job))
             .or_insert_with(|| PendingNote {
-                note: Note::heartbeat(note.job, note.lease),
+                note: Note {
+                    sequence: note.sequence,
+                    ..Note::heartbeat(note.job, note.lease)
+                },
                 recipients: Vec::new(),
             });
         // Notify a session only once, however many notes it sends.
@@ -215,7 +218,11 @@ async fn flush_loop(context: Arc<Context>) {
             state.said_at = context.consensus.clock().max(state.said_at + 1);
             state.said_at
         };
-        let notes = to_propose.iter().map(|pending| pending.note.clone()).collect();
+        let mut notes: Vec<Note> = to_propose.iter().map(|pending| pending.note.clone()).collect();
+        if !context.has(Feature::NumberedNotes) {
+            // Nodes of release 0.4 could not decode the command.
+            notes.iter_mut().for_each(Note::clear_sequences);
+        }
         let RetryOutcome::Reply(reply) = propose_with_retries(context, Command::Notes { said_at, notes }, None).await
         else {
             return;
@@ -308,6 +315,25 @@ fn send_reply(context: &Context, pending: PendingNote, reply: NoteReply) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn numbers_are_proposed_only_from_their_feature_level() {
+        let (node, fake) = crate::testing::start().await;
+        let plain = Note {
+            checkpoint: Some("page 7".into()),
+            ..Note::heartbeat(JobId(1), LeaseId { index: 1, position: 0 })
+        };
+        let numbered = Note {
+            sequence: 3,
+            checkpoint_sequence: 3,
+            ..plain.clone()
+        };
+        for level in [Feature::NumberedNotes.level() - 1, Feature::NumberedNotes.level()] {
+            fake.apply(Command::SetLevel { level });
+            node.submit_note(numbered.clone()).await.unwrap();
+        }
+        assert_eq!(*fake.notes.lock(), [plain, numbered]);
+    }
 
     #[test]
     fn large_notes_do_not_starve_later_attempts() {

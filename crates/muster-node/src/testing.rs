@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use muster_core::{
-    Command, CommandBatch, Core, DEFAULT_TENANT, Enqueued, JobId, JobOptions, JobRow, JobSpec, KindVersions, Origin,
-    Payload, Priority, Reply, SessionId, Timestamp, WorkerClass,
+    Command, CommandBatch, Core, DEFAULT_TENANT, Enqueued, JobId, JobOptions, JobRow, JobSpec, KindVersions, Note,
+    Origin, Payload, Priority, Reply, SessionId, Timestamp, WorkerClass,
 };
 use muster_raft::{AppliedEntry, ApplySink, ProposeError, Role};
 use parking_lot::Mutex;
@@ -68,6 +68,8 @@ pub(crate) struct FakeConsensus {
     pub events_suppressed: AtomicBool,
     /// The time that was left until the proposal's deadline when a `Tick` command was last proposed.
     pub tick_timeout: Mutex<Option<Duration>>,
+    /// All notes that have been proposed.
+    pub notes: Mutex<Vec<Note>>,
     pub checkpoints: AtomicU64,
     pub checkpoint_fails: AtomicBool,
 }
@@ -80,6 +82,7 @@ impl FakeConsensus {
             role: watch::Sender::new(Role::Leader { term: 1 }),
             applied: watch::Sender::new(0),
             tick_timeout: Mutex::new(None),
+            notes: Mutex::default(),
             started: Instant::now(),
             disconnected: AtomicBool::new(false),
             replies_to_drop: AtomicUsize::new(0),
@@ -166,8 +169,10 @@ impl Consensus for FakeConsensus {
     fn propose(&self, command: Command, deadline: Instant) -> BoxFuture<'_, Result<Reply, ProposeError>> {
         Box::pin(async move {
             tokio::task::yield_now().await;
-            if matches!(command, Command::Tick) {
-                *self.tick_timeout.lock() = Some(deadline - Instant::now());
+            match &command {
+                Command::Tick => *self.tick_timeout.lock() = Some(deadline - Instant::now()),
+                Command::Notes { notes, .. } => self.notes.lock().extend_from_slice(notes),
+                _ => {}
             }
             if self.disconnected.load(Ordering::SeqCst) {
                 let wait = Duration::from_millis(20).min(deadline - Instant::now());

@@ -10430,6 +10430,8 @@ pub struct JobNote {
     pub progress: ::core::option::Option<Progress>,
     #[prost(message, optional, tag = "5")]
     pub checkpoint_json: ::core::option::Option<::prost_types::Value>,
+    #[prost(uint64, tag = "6")]
+    pub sequence: u64,
     #[prost(message, optional, tag = "75")]
     pub log: ::core::option::Option<JobLog>,
 }

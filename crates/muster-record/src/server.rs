@@ -539,6 +539,12 @@ pub struct Noted {
     pub checkpoint: Option<u64>,
     /// Whether the heartbeat was accepted, rather than rejected because the lease was lost.
     pub taken: bool,
+    /// The number that the worker gave the heartbeat, or 0 if it gave none.
+    #[serde(default)]
+    pub sequence: u64,
+    /// The number that the worker gave the checkpoint, or 0 if it gave none.
+    #[serde(default)]
+    pub checkpoint_sequence: u64,
 }
 
 /// The data that an attempt receives from earlier attempts and from other jobs.

@@ -57,6 +57,25 @@ def test_rule_05_last_checkpoint_is_resent(node, connect, gate):
     eventually(lambda: checkpoints(second) == expected, "the checkpoints are resent")
 
 
+def test_rule_05_only_a_new_update_raises_the_number_of_a_note(node, connect, gate):
+    def numbers(session):
+        latest = {note.fence: note.sequence for note in session.notes}
+        return len(latest) == len(jobs) and latest
+
+    _, first = connect(slots=4)
+    updates = (do("heartbeat"), do("progress", 2), do("checkpoint", 2), do("log", "next"))
+    jobs = [job(do("progress", 1), do("hold", str(gate)), update) for update in updates]
+    first.lease(*jobs)
+    sent = eventually(lambda: numbers(first), "the progress arrives")
+    node.disconnect()
+    second = node.next_session()
+    assert eventually(lambda: numbers(second), "the progress is resent") == sent
+    gate.touch()
+    for leased in jobs:
+        second.report(leased)
+        assert numbers(second)[leased.fence] > sent[leased.fence] > 0
+
+
 def break_stream_after_large_checkpoints(node, first, count, *instructions):
     jobs = [job(do("checkpoint", "x" * 60_000), *instructions) for _ in range(count)]
     for leased in jobs:
@@ -79,6 +98,8 @@ def test_rule_05_large_notes_are_resent_outside_the_stream(node, connect):
     second.round_trip()
     assert sum(frame.ByteSize() for frame in second.frames) < 1 << 20
     eventually(lambda: any(note.fence in checkpoints(second) for note in node.heartbeat.requests), "the note returns")
+    numbers = {(note.fence, note.sequence) for note in first.notes}
+    assert {(note.fence, note.sequence) for note in (*second.notes, *node.heartbeat.requests)} == numbers
 
 
 def test_rule_05_report_does_not_overtake_a_resent_note(node, connect, gate):

@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
@@ -69,6 +69,8 @@ struct Inner {
     sequence: u64,
     state: Arc<State>,
     notes: Arc<Notes>,
+    /// The number of heartbeats, progress reports, checkpoints and log calls so far. Resending does not change it.
+    updates: AtomicU64,
     lines: Lines,
     checkpoint: Bytes,
     /// The state that the handler last saved for the next attempt. It is sent again if the worker opens a new session.
@@ -137,6 +139,7 @@ impl Context {
                 sequence: job.sequence,
                 state,
                 notes,
+                updates: AtomicU64::new(0),
                 lines: Lines::default(),
                 checkpoint: job.checkpoint,
                 saved_checkpoint: Mutex::default(),
@@ -327,7 +330,17 @@ impl Context {
     /// reassigned. Progress reports and checkpoints also count as heartbeats. This call is cheap, because updates are
     /// coalesced and sent about once per second.
     pub fn heartbeat(&self) {
+        self.count_update();
         self.inner.notes.update(self.fence(), |_| {});
+    }
+
+    fn count_update(&self) {
+        self.inner.updates.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the number of the attempt's next note. The notes must be locked.
+    pub(super) fn note_sequence(&self) -> u64 {
+        self.inner.updates.load(Ordering::Relaxed)
     }
 
     /// Returns the maximum time between heartbeats before the attempt loses its lease, or `None` if the job does not
@@ -351,6 +364,8 @@ impl Context {
         let waits = self.steps().waits();
         waits.checkpoint_guard(CheckpointGuard::before_checkpoint)?;
         self.inner.notes.update(self.fence(), |note| {
+            // Count it while the notes are locked, so that an older checkpoint cannot receive its number.
+            self.count_update();
             *self.inner.saved_checkpoint.lock() = Some(state.clone());
             note.checkpoint = Some(state);
         });
@@ -377,6 +392,7 @@ impl Context {
             at: None,
         };
         *self.inner.saved_progress.lock() = Some(progress.clone());
+        self.count_update();
         self.inner.notes.report_progress(self.fence(), progress);
     }
 
@@ -403,6 +419,7 @@ impl Context {
             let line = codec.seal_error(self.tenant(), self.kind(), log::truncate_line(line).to_owned());
             self.inner.lines.push(line);
         }
+        self.count_update();
         self.queue_log_lines();
     }
 

@@ -41,7 +41,7 @@ struct PendingNotes {
     /// token.
     notes: BTreeMap<u64, v1::JobNote>,
     /// The unsent updates of the attempts that wait for a `Heartbeat` call. The stream carries only their plain
-    /// heartbeats, so that the call cannot overwrite a newer checkpoint.
+    /// heartbeats, so that newer updates cannot overtake the call.
     diverted: BTreeMap<u64, v1::JobNote>,
     /// When the attempts' pending updates were last sent in full. `None` if the next ones can be sent immediately.
     sent_at: Option<Instant>,
@@ -140,7 +140,8 @@ impl Notes {
     pub(super) fn take_diverted(&self, context: &Context) -> Option<v1::JobNote> {
         // The lock is held until the log lines are taken, because a report may need them.
         let mut pending = self.pending.lock();
-        let note = std::mem::take(pending.diverted.get_mut(&context.fence())?);
+        let mut note = std::mem::take(pending.diverted.get_mut(&context.fence())?);
+        note.sequence = context.note_sequence();
         Some(complete(note, context, context.steps().codec()))
     }
 
@@ -208,6 +209,9 @@ impl Notes {
             pending.resume_from = round.keys().next().copied();
             pending.sent_at = pending.resume_from.is_none().then(Instant::now);
             pending.notes.append(&mut round);
+            for (fence, note) in &mut taken {
+                note.sequence = lease(*fence).map_or(0, Context::note_sequence);
+            }
         }
         let notes = taken
             .into_iter()

@@ -264,11 +264,8 @@ fn steps_and_checkpoints_do_not_grow_once_memory_is_exhausted() {
     })));
     assert!(matches!(reply, Reply::Refused(Refusal::MemoryFull(_))), "{reply:?}");
     let notes = vec![Note {
-        job,
-        lease,
         checkpoint: Some(vec![1; 100].into()),
-        progress: None,
-        lines: None,
+        ..Note::heartbeat(job, lease)
     }];
     bed.one(Command::Notes { said_at: 1, notes });
     assert!(bed.core.resident_checkpoint(job).is_empty());

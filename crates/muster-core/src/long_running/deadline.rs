@@ -87,13 +87,7 @@ impl Core {
         let before = self.long.leases.get(&id).cloned();
         self.long.leases.insert(LeaseRow {
             overdue: true,
-            ..before.unwrap_or(LeaseRow {
-                job: id,
-                silence: 0,
-                until: 0,
-                overdue: true,
-                starved: false,
-            })
+            ..before.unwrap_or(LeaseRow::ordinary(id))
         });
         self.effects
             .note(Effect::Overdue, (id.0 >> 64) as u64 ^ id.0 as u64, self.meta.now);

@@ -53,11 +53,8 @@ impl Core {
         let job = self.jobs[number].spec.id;
         if self.is_starved(job) != starved && self.long.leases.change(&job, |row| row.starved = starved).is_none() {
             self.long.leases.insert(LeaseRow {
-                job,
-                silence: 0,
-                until: 0,
-                overdue: false,
                 starved,
+                ..LeaseRow::ordinary(job)
             });
         }
     }
@@ -78,15 +75,13 @@ impl Core {
     /// Makes the lease of a running job expire at `until`. A heartbeat extends it by `silence`, unless that is 0.
     pub(crate) fn arm_lease(&mut self, number: JobRef, silence: Millis, until: Timestamp) {
         let job = self.jobs[number].spec.id;
-        let overdue = self.is_overdue(job);
+        let before = self.long.leases.get(&job).cloned();
         self.set_lease_end(number, until);
         self.effects.note(Effect::LeaseHeld, id(job), until);
         self.long.leases.insert(LeaseRow {
-            job,
             silence,
             until,
-            overdue,
-            starved: self.is_starved(job),
+            ..before.unwrap_or(LeaseRow::ordinary(job))
         });
     }
 
@@ -97,6 +92,19 @@ impl Core {
             run.until = until;
         }
         self.add_timer(number);
+    }
+
+    /// Records the number of a running job's note. Returns false for a resent or delayed note, which does not show that
+    /// the handler is still alive.
+    pub(crate) fn record_heartbeat(&mut self, job: JobId, sequence: u64) -> bool {
+        let Some(row) = self.long.leases.get(&job).filter(|_| sequence != 0) else {
+            return true;
+        };
+        let is_new = sequence > row.note_sequence;
+        if is_new {
+            self.long.leases.change(&job, |row| row.note_sequence = sequence);
+        }
+        is_new
     }
 
     /// Restarts the heartbeat timeout of a running job, if it has one and that does not shorten the lease.

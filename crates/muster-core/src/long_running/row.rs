@@ -18,4 +18,20 @@ pub struct LeaseRow {
     pub overdue: bool,
     /// Whether the attempt's latest step was rejected for lack of memory or backlog.
     pub starved: bool,
+    /// The highest number among the attempt's notes, or 0 if none had a number.
+    pub note_sequence: u64,
+}
+
+impl LeaseRow {
+    /// Returns the state of an ordinary lease, which needs no row.
+    pub(super) fn ordinary(job: JobId) -> Self {
+        Self {
+            job,
+            silence: 0,
+            until: 0,
+            overdue: false,
+            starved: false,
+            note_sequence: 0,
+        }
+    }
 }

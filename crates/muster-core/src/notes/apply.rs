@@ -6,6 +6,7 @@ use super::command::{Note, NoteReply, Progress};
 use super::row::{JobCheckpointRow, SaidRow};
 use crate::collections::refs::JobRef;
 use crate::core::Core;
+use crate::level::Feature;
 use crate::protocol::hash::{Effect, text};
 use crate::protocol::ids::{JobId, LeaseId, Timestamp};
 use crate::protocol::reply::{Event, Reply};
@@ -18,16 +19,21 @@ impl Core {
         Reply::Noted(replies.collect())
     }
 
-    fn apply_note(&mut self, said_at: Timestamp, note: Note) -> NoteReply {
+    fn apply_note(&mut self, said_at: Timestamp, mut note: Note) -> NoteReply {
         let Some(number) = self.number_if_leased(note.job, note.lease) else {
             return NoteReply::LeaseLost;
         };
-        self.extend_lease(number);
+        if !self.has(Feature::NumberedNotes) {
+            note.clear_sequences();
+        }
+        if self.record_heartbeat(note.job, note.sequence) {
+            self.extend_lease(number);
+        }
         if let Some(progress) = note.progress {
             self.store_progress(number, said_at, progress);
         }
         if let Some(data) = note.checkpoint {
-            self.store_checkpoint(number, said_at, data);
+            self.store_checkpoint(number, said_at, note.checkpoint_sequence, data);
         }
         if let Some(lines) = note.lines.filter(|_| self.has_room_for_logs(number)) {
             self.store_lines(number, note.lease, said_at, *lines);
@@ -60,14 +66,16 @@ impl Core {
         (note.is_heartbeat() && !changes).then(|| self.note_reply(number))
     }
 
-    fn store_checkpoint(&mut self, number: JobRef, said_at: Timestamp, data: Bytes) {
+    fn store_checkpoint(&mut self, number: JobRef, said_at: Timestamp, sequence: u64, data: Bytes) {
         let job = self.jobs[number].spec.id;
         let before = self.notes.checkpoints.get(&job);
         let more = data.len().saturating_sub(before.map_or(0, |before| before.data.len())) as u64;
+        let is_stale = before.is_some_and(|before| match sequence {
+            0 => before.said_at > said_at,
+            _ => before.sequence > sequence,
+        });
         // If the job may not grow, it keeps its earlier checkpoint, as if the note had been lost.
-        if before.is_some_and(|before| before.said_at > said_at)
-            || (more > 0 && !self.has_room_for_checkpoint(number, more))
-        {
+        if is_stale || (more > 0 && !self.has_room_for_checkpoint(number, more)) {
             return;
         }
         self.jobs[number].rare();
@@ -78,6 +86,7 @@ impl Core {
             said_at,
             data,
             success: None,
+            sequence,
         });
     }
 

@@ -19,6 +19,10 @@ pub struct Note {
     pub progress: Option<Progress>,
     /// New log lines, if any.
     pub lines: Option<Box<NewLines>>,
+    /// The number that the worker gave this note, or 0 if it gave none. A resent note repeats its number.
+    pub sequence: u64,
+    /// The number of the note that carried `checkpoint`. It is lower than `sequence` if a later note was merged in.
+    pub checkpoint_sequence: u64,
 }
 
 /// The progress of an attempt.
@@ -57,7 +61,14 @@ impl Note {
             checkpoint: None,
             progress: None,
             lines: None,
+            sequence: 0,
+            checkpoint_sequence: 0,
         }
+    }
+
+    /// Removes the note's numbers, which require [`crate::Feature::NumberedNotes`].
+    pub fn clear_sequences(&mut self) {
+        (self.sequence, self.checkpoint_sequence) = (0, 0);
     }
 
     /// Returns whether this update is a plain heartbeat, without a job checkpoint, progress or log lines.
@@ -65,10 +76,17 @@ impl Note {
         self.checkpoint.is_none() && self.progress.is_none() && self.lines.is_none()
     }
 
-    /// Merges a later status update from the same attempt into this one, so that one update has the effect of both.
+    /// Merges a status update of the same attempt that arrived later, so that one update has the effect of both.
     pub fn add(&mut self, later: Self) {
-        if later.checkpoint.is_some() {
-            self.checkpoint = later.checkpoint;
+        // A note without a number always counts as a heartbeat, and so must the merged note.
+        let are_numbered = self.sequence != 0 && later.sequence != 0;
+        self.sequence = if are_numbered {
+            self.sequence.max(later.sequence)
+        } else {
+            0
+        };
+        if later.checkpoint.is_some() && !(1..self.checkpoint_sequence).contains(&later.checkpoint_sequence) {
+            (self.checkpoint, self.checkpoint_sequence) = (later.checkpoint, later.checkpoint_sequence);
         }
         let done = self.progress.as_ref().map_or(0, |progress| progress.done);
         if let Some(progress) = later.progress.filter(|progress| progress.done >= done) {

@@ -67,11 +67,14 @@ impl Notes {
         self.progress.insert(row);
     }
 
-    /// Clears a job's progress for a new attempt, but keeps its checkpoint. The checkpoint's timestamp is reset, so
-    /// that the new attempt can replace it even through a node whose clock is behind.
+    /// Clears a job's progress for a new attempt, but keeps its checkpoint. The checkpoint's timestamp and number are
+    /// reset, so that any checkpoint of the new attempt replaces it.
     pub(crate) fn begin_attempt(&mut self, job: JobId) {
         self.forget_progress(job);
-        self.checkpoints.change(&job, |row| row.said_at = 0);
+        self.checkpoints.change(&job, |row| {
+            row.said_at = 0;
+            row.sequence = 0;
+        });
     }
 
     fn forget_progress(&mut self, job: JobId) -> Option<SaidRow> {
@@ -99,6 +102,7 @@ impl Notes {
             said_at: 0,
             data: self.checkpoint(job),
             success: Some(Box::new(success)),
+            sequence: 0,
         });
     }
 

@@ -42,13 +42,15 @@ impl SaidRow {
 pub struct JobCheckpointRow {
     /// The job whose attempt saved the checkpoint.
     pub job: JobId,
-    /// When the proposing node sent this checkpoint, or 0 if an earlier attempt saved it. Used to ignore checkpoints
-    /// that arrive out of order.
+    /// When the proposing node sent this checkpoint, or 0 if an earlier attempt saved it. Used to order checkpoints
+    /// that have no `sequence`.
     pub said_at: Timestamp,
     /// The checkpoint data, at most 64 KiB. Empty means that there is no checkpoint.
     pub data: Bytes,
     /// The success that the job's last attempt reported, if there was no memory for its children.
     pub success: Option<Box<StoredSuccess>>,
+    /// The number of the note that carried this checkpoint, or 0 if it had none or an earlier attempt sent it.
+    pub sequence: u64,
 }
 
 impl JobCheckpointRow {

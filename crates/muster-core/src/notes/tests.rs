@@ -244,3 +244,78 @@ fn merged_notes_contain_all_lines() {
     assert_eq!(note.lines, lines(false, 0, &["a", "a"]));
     assert!(!note.is_heartbeat());
 }
+
+fn numbered(bed: &Harness, sequence: u64, checkpoint: Option<&'static str>) -> Note {
+    Note {
+        checkpoint: checkpoint.map(Bytes::from),
+        sequence,
+        checkpoint_sequence: checkpoint.map_or(0, |_| sequence),
+        ..note(bed, 1)
+    }
+}
+
+/// Starts job 1, with a heartbeat timeout of a minute, at the given level.
+fn running_at(level: u32) -> Harness {
+    let (mut bed, mut spec) = (Harness::at_level(level), job(1));
+    spec.extras.get_or_insert_default().heartbeat_timeout = 60_000;
+    bed.open(1, 9);
+    bed.enqueue(spec);
+    bed
+}
+
+/// Sends a heartbeat one second later, and returns whether it extended the lease.
+fn extends_lease(bed: &mut Harness, sequence: u64) -> bool {
+    let (before, heartbeat) = (bed.core.lease_ends(JobId(1)), numbered(bed, sequence, None));
+    bed.now += 1_000;
+    send_note(bed, 1, heartbeat);
+    bed.core.lease_ends(JobId(1)) > before
+}
+
+/// Sends a checkpoint, and returns whether it was stored.
+fn stores(bed: &mut Harness, said_at: u64, sequence: u64, state: &'static str) -> bool {
+    let checkpoint = numbered(bed, sequence, Some(state));
+    send_note(bed, said_at, checkpoint);
+    bed.core.resident_checkpoint(JobId(1)) == state
+}
+
+#[test]
+fn resent_note_does_not_restart_the_heartbeat_timeout() {
+    let mut bed = running_at(LEVEL_MAX);
+    let extended = [2, 2, 1, 0, 0, 2, 3].map(|sequence| extends_lease(&mut bed, sequence));
+    assert_eq!(extended, [true, false, false, true, true, false, true]);
+    bed.end(1, AttemptOutcome::Preempted);
+    assert!(extends_lease(&mut bed, 1), "each attempt has its own numbers");
+}
+
+#[test]
+fn checkpoints_are_ordered_by_number_instead_of_time() {
+    let mut bed = running_at(LEVEL_MAX);
+    assert!(stores(&mut bed, 20, 2, "second"));
+    assert!(!stores(&mut bed, 30, 1, "delayed"));
+    assert!(extends_lease(&mut bed, 5));
+    assert!(stores(&mut bed, 10, 4, "overtaken by a heartbeat"));
+    bed.end(1, AttemptOutcome::Preempted);
+    assert!(stores(&mut bed, 1, 1, "next attempt"));
+}
+
+#[test]
+fn note_numbers_wait_for_their_feature_level() {
+    let mut bed = running_at(Feature::NumberedNotes.level() - 1);
+    assert!(extends_lease(&mut bed, 2) && extends_lease(&mut bed, 2));
+    assert!(stores(&mut bed, 20, 2, "second") && stores(&mut bed, 30, 1, "delayed"));
+}
+
+#[test]
+fn merged_note_has_the_effect_of_its_parts() {
+    let bed = running_at(LEVEL_MAX);
+    let mut merged = numbered(&bed, 5, None);
+    merged.add(numbered(&bed, 3, Some("newer")));
+    merged.add(numbered(&bed, 2, Some("older")));
+    let expected = Note {
+        sequence: 5,
+        ..numbered(&bed, 3, Some("newer"))
+    };
+    assert_eq!(merged, expected);
+    merged.add(numbered(&bed, 0, Some("unnumbered")));
+    assert_eq!(merged, numbered(&bed, 0, Some("unnumbered")));
+}

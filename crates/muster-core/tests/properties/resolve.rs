@@ -520,8 +520,6 @@ impl Resolver {
                 Command::Notes {
                     said_at: clock.saturating_sub(*late),
                     notes: vec![Note {
-                        job: job.spec.id,
-                        lease: job.leases.last()?.0,
                         checkpoint: checkpoint.map(|state| Bytes::from(vec![state; usize::from(state)])),
                         progress,
                         lines: done.map(|done| {
@@ -538,6 +536,7 @@ impl Resolver {
                                 log,
                             })
                         }),
+                        ..Note::heartbeat(job.spec.id, job.leases.last()?.0)
                     }],
                 }
             }

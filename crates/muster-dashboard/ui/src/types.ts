@@ -2552,6 +2552,7 @@ export type JobNote = {
   checkpoint?: string;
   progress?: Progress;
   checkpointJson?: Value;
+  sequence?: string;
   log?: JobLog;
 };
 

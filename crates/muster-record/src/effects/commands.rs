@@ -154,6 +154,8 @@ pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, comman
                     done: note.progress.as_ref().map(|progress| progress.done),
                     checkpoint: note.checkpoint.as_deref().map(checkpoint),
                     taken: *reply != NoteReply::LeaseLost,
+                    sequence: note.sequence,
+                    checkpoint_sequence: note.checkpoint_sequence,
                 })));
             }
         }

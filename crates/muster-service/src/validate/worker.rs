@@ -307,6 +307,8 @@ pub(crate) fn note(note: v1::JobNote) -> Result<Note, Violation> {
     Ok(Note {
         job: field::job_id("note.job_id", &note.job_id)?,
         lease: LeaseId::from_fence(note.fence),
+        sequence: note.sequence,
+        checkpoint_sequence: if note.checkpoint.is_some() { note.sequence } else { 0 },
         // Copy the checkpoint, so that it does not keep the whole frame in memory.
         checkpoint: note.checkpoint.map(|state| Bytes::copy_from_slice(&state)),
         progress: note.progress.map(|progress| Progress {

@@ -286,3 +286,18 @@ fn polling_worker_errors_use_its_own_field_names() {
     assert_eq!(report(5, None), Err("report.outcome".to_owned()));
     assert!(unary_report(None).is_err());
 }
+
+#[test]
+fn checkpoint_has_the_number_of_its_note() {
+    let sequences = [None, Some(Bytes::new())].map(|checkpoint| {
+        let valid = note(v1::JobNote {
+            job_id: "0190a5d2-0000-7000-8000-000000000001".into(),
+            fence: 1,
+            checkpoint,
+            sequence: 7,
+            ..Default::default()
+        });
+        valid.map(|valid| (valid.sequence, valid.checkpoint_sequence)).ok()
+    });
+    assert_eq!(sequences, [Some((7, 0)), Some((7, 7))]);
+}

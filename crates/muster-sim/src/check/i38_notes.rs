@@ -20,8 +20,10 @@ struct Job {
     shown: Vec<(u64, u64)>,
     /// The log indexes at which the job may have dropped its progress to save memory.
     drops: Vec<u64>,
-    /// The fencing token, report time and digest of the latest checkpoint that an attempt of the job saved.
-    checkpoint: (u64, u64, u64),
+    /// The digest of the latest checkpoint that an attempt of the job saved.
+    checkpoint: u64,
+    /// The fencing token, number and report time of that checkpoint.
+    checkpoint_order: (u64, u64, u64),
     /// The digests of other checkpoints that the job's next attempt may receive, because a node that is short of memory
     /// does not store a larger checkpoint.
     fallbacks: Vec<u64>,
@@ -33,7 +35,7 @@ struct Job {
 impl Job {
     fn apply_note(&mut self, note: &Noted, limits_memory: bool) {
         if limits_memory && let Some(digest) = note.checkpoint {
-            self.fallbacks.extend([self.checkpoint.2, digest]);
+            self.fallbacks.extend([self.checkpoint, digest]);
         }
         if let Some(done) = note.done {
             self.done.1 = self.done.1.max(done);
@@ -43,10 +45,14 @@ impl Job {
             }
         }
         // Attempts report through different nodes, so timestamps alone cannot order their checkpoints.
+        let order = match note.checkpoint_sequence {
+            0 => (note.fence, 0, note.said_at),
+            sequence => (note.fence, sequence, 0),
+        };
         if let Some(digest) = note.checkpoint
-            && (note.fence, note.said_at) >= (self.checkpoint.0, self.checkpoint.1)
+            && order >= self.checkpoint_order
         {
-            self.checkpoint = (note.fence, note.said_at, digest);
+            (self.checkpoint, self.checkpoint_order) = (digest, order);
         }
     }
 
@@ -59,9 +65,9 @@ impl Job {
             self.steps.clone_from(&given.steps);
         }
         if std::mem::take(&mut self.fallbacks).contains(&given.checkpoint) {
-            self.checkpoint.2 = given.checkpoint;
+            self.checkpoint = given.checkpoint;
         }
-        let kept = (self.checkpoint.2, &self.steps);
+        let kept = (self.checkpoint, &self.steps);
         (kept != (given.checkpoint, &given.steps)).then(|| format!("receives {given:?}, and had kept {kept:?}"))
     }
 
@@ -115,7 +121,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 }
                 Effect::Replaced { job, .. } => {
                     let own = jobs.entry(job).or_default();
-                    (own.checkpoint.2, own.steps, own.is_redrive) = (0, Vec::new(), false);
+                    (own.checkpoint, own.steps, own.is_redrive) = (0, Vec::new(), false);
                     continue;
                 }
                 Effect::Given(ref next) => {
@@ -181,6 +187,7 @@ mod tests {
             done: Some(done),
             checkpoint: Some(done),
             taken: true,
+            ..Noted::default()
         }))
     }
 

@@ -21,11 +21,19 @@ struct Lease {
     session: Option<Id>,
     timeout: u64,
     last_heartbeat: u64,
+    /// The highest number among the attempt's heartbeats.
+    sequence: u64,
     /// The time until which a reconnection postpones the timeout.
     postponed_to: u64,
 }
 
 impl Lease {
+    fn record_heartbeat(&mut self, sequence: u64, now: u64) {
+        if sequence == 0 || sequence > self.sequence {
+            (self.last_heartbeat, self.sequence) = (now, self.sequence.max(sequence));
+        }
+    }
+
     fn expires_at(&self) -> u64 {
         self.last_heartbeat.saturating_add(self.timeout).max(self.postponed_to)
     }
@@ -53,6 +61,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                         session: Some(*session),
                         timeout: timeouts.get(job).copied().unwrap_or(NO_TIMEOUT),
                         last_heartbeat: entry.now,
+                        sequence: 0,
                         postponed_to: 0,
                     };
                     leases.insert(*job, lease);
@@ -79,7 +88,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 Effect::Noted(note) if note.taken => {
                     leases
                         .entry(note.job)
-                        .and_modify(|lease| lease.last_heartbeat = entry.now);
+                        .and_modify(|lease| lease.record_heartbeat(note.sequence, entry.now));
                 }
                 Effect::Silent { job } if leases.get(job).is_none_or(|lease| entry.now < lease.expires_at()) => {
                     findings.add_violation([entry.line], || {

@@ -133,6 +133,8 @@ pub(crate) fn batch() -> CommandBatch {
                     counted: true,
                     log: log(),
                 })),
+                sequence: 0,
+                checkpoint_sequence: 0,
             }],
         },
         Command::Enqueue(Box::new(spec_with_extras())),

@@ -1,7 +1,8 @@
 //! Samples of the lease commands and the memory budget, which release 0.3 introduced.
 
 use muster_core::{
-    Command, CommandBatch, LeaseCommand, LeaseId, MemoryBudget, MemoryShortage, Refusal, Reply, Resumed, SessionId,
+    Command, CommandBatch, JobId, LeaseCommand, LeaseId, MemoryBudget, MemoryShortage, Note, Refusal, Reply, Resumed,
+    SessionId,
 };
 
 use crate::samples;
@@ -61,7 +62,16 @@ pub(crate) fn resumption() -> (CommandBatch, Vec<Reply>) {
         cancelled: vec![cancelled],
         drained: true,
     };
-    let commands = commands.map(Command::from).into();
+    let mut commands = Vec::from(commands.map(Command::from));
+    commands.push(Command::Notes {
+        said_at: 1_700_000_000_810,
+        notes: vec![Note {
+            checkpoint: Some("page 3".into()),
+            sequence: 5,
+            checkpoint_sequence: 4,
+            ..Note::heartbeat(JobId(7), cancelled)
+        }],
+    });
     (
         CommandBatch { commands, ..batch() },
         vec![Reply::Resumed(Box::new(missed))],

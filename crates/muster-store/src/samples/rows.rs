@@ -140,18 +140,20 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
                 said_at: 1_700_000_000_810,
                 data: Bytes::from_static(b"page 3"),
                 success: None,
+                sequence: 0,
             }),
         ),
         (
             "row-job-checkpoint-with-success",
             Row::JobCheckpoint(JobCheckpointRow {
-                job: JobId(7),
+                job: JobId(8),
                 said_at: 0,
                 data: Bytes::new(),
                 success: Some(Box::new(StoredSuccess {
                     result: Bytes::from_static(b"done"),
                     children: vec![spec(8)],
                 })),
+                sequence: 4,
             }),
         ),
         (
@@ -220,6 +222,18 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
             until: 1_700_000_030_000,
             overdue: true,
             starved: false,
+            note_sequence: 0,
+        }),
+    ));
+    rows.push((
+        "row-lease-with-note-sequence",
+        Row::Lease(LeaseRow {
+            job: JobId(8),
+            silence: 30_000,
+            until: 1_700_000_030_000,
+            overdue: false,
+            starved: true,
+            note_sequence: 5,
         }),
     ));
     rows.push(("row-chart", Row::Chart(chart())));

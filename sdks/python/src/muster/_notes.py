@@ -18,6 +18,8 @@ class Notes:
     def __init__(self) -> None:
         self.checkpoint: bytes | None = None
         self.progress: jobs_pb2.Progress | None = None
+        #: The number of merged notes. Resending does not change it.
+        self.sequence = 0
         self._lines: deque[tuple[jobs_pb2.LogLine, int]] = deque()
         self._bytes = 0
         self._dropped = 0
@@ -40,6 +42,7 @@ class Notes:
 
     def merge(self, note: workers_pb2.JobNote) -> None:
         """Adds a note that another `Notes` object produced."""
+        self.sequence += 1
         if note.HasField("checkpoint"):
             self.checkpoint = note.checkpoint
         if note.HasField("progress"):
@@ -53,7 +56,9 @@ class Notes:
 
     def take(self, job_id: str, fence: int) -> workers_pb2.JobNote:
         """Returns what changed since the last call. An empty note is a heartbeat."""
-        note = workers_pb2.JobNote(job_id=job_id, fence=fence, checkpoint=self.checkpoint, progress=self.progress)
+        note = workers_pb2.JobNote(
+            job_id=job_id, fence=fence, sequence=self.sequence, checkpoint=self.checkpoint, progress=self.progress
+        )
         if self.checkpoint is not None:
             self._sent_checkpoint = self.checkpoint
         if self.progress is not None:

@@ -113,20 +113,22 @@ class AbandonedAttempts(_message.Message):
     def __init__(self, attempts: _Optional[_Iterable[_Union[_jobs_pb2.AbandonedAttempt, _Mapping]]] = ...) -> None: ...
 
 class JobNote(_message.Message):
-    __slots__ = ("job_id", "fence", "checkpoint", "progress", "checkpoint_json", "log")
+    __slots__ = ("job_id", "fence", "checkpoint", "progress", "checkpoint_json", "sequence", "log")
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     FENCE_FIELD_NUMBER: _ClassVar[int]
     CHECKPOINT_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
     CHECKPOINT_JSON_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     LOG_FIELD_NUMBER: _ClassVar[int]
     job_id: str
     fence: int
     checkpoint: bytes
     progress: _jobs_pb2.Progress
     checkpoint_json: _struct_pb2.Value
+    sequence: int
     log: _jobs_pb2.JobLog
-    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress: _Optional[_Union[_jobs_pb2.Progress, _Mapping]] = ..., checkpoint_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., log: _Optional[_Union[_jobs_pb2.JobLog, _Mapping]] = ...) -> None: ...
+    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress: _Optional[_Union[_jobs_pb2.Progress, _Mapping]] = ..., checkpoint_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., sequence: _Optional[int] = ..., log: _Optional[_Union[_jobs_pb2.JobLog, _Mapping]] = ...) -> None: ...
 
 class HeartbeatRequest(_message.Message):
     __slots__ = ("note",)

@@ -28,7 +28,7 @@ class Outgoing:
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
         # The attempts that wait for a call, and the fences of the calls in flight. The stream carries only plain
-        # heartbeats for these attempts, so that a call cannot overwrite a newer checkpoint.
+        # heartbeats for these attempts, so that newer updates cannot overtake a call.
         self._diverted: dict[int, Attempt] = {}
         self._calling: set[int] = set()
         self._reports: OrderedDict[int, Attempt] = OrderedDict()
@@ -137,7 +137,7 @@ class Outgoing:
     def _add_note(self, frame: pb.WorkerFrame, attempt: Attempt) -> int:
         assert attempt.notes is not None
         if attempt.fence in self._diverted:
-            note = pb.JobNote(job_id=attempt.id, fence=attempt.fence)
+            note = pb.JobNote(job_id=attempt.id, fence=attempt.fence, sequence=attempt.notes.sequence)
         else:
             note = attempt.notes.take(attempt.id, attempt.fence)
         frame.notes.append(note)

@@ -12,6 +12,8 @@ const LINE_OVERHEAD = 16;
 
 /** The latest updates of one attempt. They are retained after sending, because a broken stream may lose them. */
 export class Notes {
+  /** The number of updates so far. Resending does not change it. */
+  #sequence = 0;
   #progress: Progress | undefined;
   #checkpoint: Uint8Array | undefined;
   #checkpointSent = false;
@@ -31,6 +33,7 @@ export class Notes {
   }
 
   add({ progress, checkpoint, lines = [] }: Note): void {
+    this.#sequence++;
     if (progress && progress.done >= (this.#progress?.done ?? 0)) this.#progress = progress;
     if (checkpoint) {
       this.#checkpoint = checkpoint;
@@ -44,6 +47,11 @@ export class Notes {
       this.#logBytes -= LINE_OVERHEAD + Buffer.byteLength(this.#lines.shift()?.text ?? "");
       this.#linesDropped++;
     }
+  }
+
+  /** A note without any content. */
+  heartbeat(jobId: string, fence: bigint): WireNote {
+    return { jobId, fence, sequence: BigInt(this.#sequence) };
   }
 
   take(jobId: string, fence: bigint): WireNote {
@@ -60,6 +68,7 @@ export class Notes {
     return {
       jobId,
       fence,
+      sequence: BigInt(this.#sequence),
       progress,
       checkpoint,
       log: lines.length > 0 ? { before: BigInt(before), lines } : undefined,

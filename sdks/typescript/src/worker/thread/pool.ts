@@ -216,7 +216,8 @@ export class Pool implements SchedulerOwner {
     const takeNote = (lease: Lease): void => {
       if (!lease.notes || !this.#unsentNotes.delete(lease)) return;
       const { id: jobId, fence } = lease.job;
-      notes.push(this.resender.diverted.has(lease) ? { jobId, fence } : lease.notes.take(jobId, fence));
+      const isDiverted = this.resender.diverted.has(lease);
+      notes.push(isDiverted ? lease.notes.heartbeat(jobId, fence) : lease.notes.take(jobId, fence));
     };
     let bytes = 0;
     for (const lease of this.#unsentReports) {

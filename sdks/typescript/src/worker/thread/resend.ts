@@ -8,7 +8,7 @@ const STREAM_BYTES_MAX = 256 << 10;
 const CALLS_MAX = 64;
 
 export class Resender {
-  /** The stream carries only plain heartbeats for these leases, so that a call cannot overwrite a newer checkpoint. */
+  /** The stream carries only plain heartbeats for these leases, so that newer updates cannot overtake a call. */
   readonly diverted = new Set<Lease>();
   readonly #calling = new Set<Lease>();
 
