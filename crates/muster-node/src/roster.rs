@@ -18,6 +18,7 @@ pub(crate) struct ReplicatedSession {
     pub session: SessionId,
     pub ttl: Millis,
     pub vouched_at: Timestamp,
+    pub is_resumable: bool,
 }
 
 #[derive(Debug)]
@@ -40,7 +41,8 @@ impl Roster {
     /// Builds the list of worker sessions and their expiry deadlines for a leader that takes over at `now`.
     ///
     /// Each session gets one TTL from `now`, minus the time for which it was already silent while other sessions were
-    /// being renewed. Repeated elections therefore do not keep a dead session alive.
+    /// being renewed. Repeated elections therefore do not keep a dead session alive. A resumable session gets the
+    /// whole TTL, because its worker restarts the TTL when it finds no leader.
     pub(crate) fn begin(known: &[ReplicatedSession], now: Instant) -> Self {
         let last_record = known.iter().map(|known| known.vouched_at).max().unwrap_or(0);
         let mut roster = Self::default();
@@ -50,7 +52,8 @@ impl Roster {
             let behind = Duration::from_millis(last_record.saturating_sub(known.vouched_at));
             let silent = behind.saturating_sub(ttl / 3);
             // The session's node needs time to renew the session with the new leader.
-            let grace = ttl.saturating_sub(silent).max(ttl / 2);
+            let least = if known.is_resumable { ttl } else { ttl / 2 };
+            let grace = ttl.saturating_sub(silent).max(least);
             roster.entries.insert(
                 known.session,
                 Entry {
@@ -141,6 +144,7 @@ mod tests {
             session: SessionId(session),
             ttl: TTL,
             vouched_at,
+            is_resumable: false,
         }
     }
 
@@ -173,6 +177,17 @@ mod tests {
         let mut roster = Roster::begin(&[known(1, 1_000), known(2, 600_000)], start);
         assert!(roster.lost(after(start, TTL / 2 - 1)).is_empty());
         assert_eq!(roster.lost(after(start, TTL / 2)), [SessionId(1)]);
+    }
+
+    #[test]
+    fn new_leader_gives_a_resumable_session_its_whole_ttl() {
+        let start = Instant::now();
+        let resumable = ReplicatedSession {
+            is_resumable: true,
+            ..known(1, 1_000)
+        };
+        let roster = Roster::begin(&[resumable, known(2, 9_000)], start);
+        assert_eq!(roster.next_wake(), Some(after(start, TTL)));
     }
 
     #[test]

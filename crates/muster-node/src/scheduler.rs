@@ -383,6 +383,7 @@ fn known_sessions(core: &muster_core::Core) -> Vec<ReplicatedSession> {
             session: row.spec.session,
             ttl: silence_max(Duration::from_millis(row.spec.ttl), row.resumable).as_millis() as u64,
             vouched_at: row.vouched_at.max(row.opened_at),
+            is_resumable: row.resumable,
         })
         .collect()
 }

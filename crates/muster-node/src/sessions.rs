@@ -245,6 +245,7 @@ impl SessionsState {
             }
             // The TTL restarts after an outage, during which this node may not have read the worker's heartbeats.
             let restarted = self.outages.last_end(link.ttl).map(|end| end + link.silence_max());
+            let restarted = restarted.max(self.outages.extension_of(&link));
             let silent_at = link.silent_at().max(restarted.unwrap_or(now));
             if silent_at <= now {
                 if !link.is_closing() {

@@ -130,7 +130,7 @@ async fn propose(
     {
         match end {
             // If the worker resumes, the session's actor stops and aborts this task.
-            SessionEnd::Disconnected => wait_for_worker(&context, &link, grace).await,
+            SessionEnd::Disconnected => wait_for_worker(&context, &outages, &link, grace).await,
             SessionEnd::Bye | SessionEnd::Lost => {}
             // Give the worker a whole TTL to find another node.
             _ => drop(tokio::time::timeout(LAST_RENEWAL_TIMEOUT, context.consensus.vouch(vec![session])).await),

@@ -12,6 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::shared::SharedSession;
 use crate::consensus::SharedConsensus;
 
 const SAMPLE_EVERY: Duration = Duration::from_millis(250);
@@ -29,6 +30,8 @@ pub(crate) struct Outages {
     /// Whether `watch` is waiting for the state lock, which also holds up workers' reports and status requests.
     is_blocked: AtomicBool,
     log: Mutex<Log>,
+    /// When this node last had no leader, however briefly.
+    leaderless_at: Mutex<Option<Instant>>,
 }
 
 struct Log {
@@ -43,13 +46,19 @@ impl Outages {
             consensus,
             is_blocked: AtomicBool::new(false),
             log: Mutex::new(Log::new(Instant::now())),
+            leaderless_at: Mutex::new(None),
         })
     }
 
     /// Periodically checks for an outage, until the future is dropped.
     pub(crate) async fn watch(self: Arc<Self>) {
+        let mut role = self.consensus.role();
         loop {
-            muster_raft::next_tick(SAMPLE_EVERY).await;
+            tokio::select! {
+                () = muster_raft::next_tick(SAMPLE_EVERY) => {}
+                // A worker can observe an election that falls between two samples.
+                Ok(()) = role.changed() => self.record_leaderless(),
+            }
             self.is_blocked.store(true, Ordering::Relaxed);
             self.consensus.with_core(&mut |_| {});
             self.is_blocked.store(false, Ordering::Relaxed);
@@ -58,8 +67,23 @@ impl Outages {
     }
 
     pub(crate) fn sample(&self) {
-        let is_healthy = self.consensus.has_leader() && !self.is_blocked.load(Ordering::Relaxed);
+        let has_leader = self.consensus.has_leader();
+        if !has_leader {
+            self.record_leaderless();
+        }
+        let is_healthy = has_leader && !self.is_blocked.load(Ordering::Relaxed);
         self.log.lock().sample(Instant::now(), is_healthy);
+    }
+
+    fn record_leaderless(&self) {
+        *self.leaderless_at.lock() = Some(Instant::now());
+    }
+
+    /// Returns the time until which the last period without a leader extends a resumable session, as of the last check.
+    /// A worker that tries to resume restarts its TTL whenever it finds no leader, so the node must do the same.
+    pub(crate) fn extension_of(&self, link: &SharedSession) -> Option<Instant> {
+        let leaderless_at = link.reconnect_grace.and(*self.leaderless_at.lock())?;
+        Some(leaderless_at + link.silence_max())
     }
 
     /// Returns the end of the last outage that was long enough to affect worker sessions with this TTL, as of the last

@@ -8,13 +8,14 @@ use muster_core::{JobId, LeaseCommand, LeaseId, Resumed, SessionId};
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
+use super::outages::Outages;
 use super::outbox::Delivery;
 use super::shared::SharedSession;
 use super::types::{Stop, StopReason};
 use crate::context::Context;
 use crate::propose::propose_with_retries;
 
-/// How often a grace period checks whether the cluster has a leader.
+/// How often a grace period renews its session and checks whether the cluster has a leader.
 const GRACE_STEP: Duration = Duration::from_millis(250);
 
 /// The part of a hello that lets a worker keep its leases when it reconnects.
@@ -75,24 +76,27 @@ pub(crate) fn silence_max(ttl: Duration, is_resumable: bool) -> Duration {
 }
 
 /// Records that a session has lost its stream, and gives its worker the grace period to resume.
-pub(super) async fn wait_for_worker(context: &Context, link: &SharedSession, grace: Duration) {
+pub(super) async fn wait_for_worker(context: &Context, outages: &Outages, link: &SharedSession, grace: Duration) {
     link.end_output();
     if !grace.is_zero() {
         let (session, received) = (link.id, link.departure().delivered);
         let release = propose_with_retries(context, LeaseCommand::Release { session, received }.into(), None);
-        tokio::join!(release, keep_alive(context, link, grace));
+        tokio::join!(release, keep_alive(outages, link, grace));
     }
 }
 
-/// Keeps a session alive for `grace`, not counting the time in which this node is paused or has no leader.
-async fn keep_alive(context: &Context, link: &SharedSession, mut grace: Duration) {
-    let mut checked_at = Instant::now();
+/// Keeps a session alive for `grace`, not counting the time in which this node is paused. If the node has had no leader
+/// since the stream broke, the worker may have restarted its TTL, so the session also outlasts that.
+async fn keep_alive(outages: &Outages, link: &SharedSession, mut grace: Duration) {
+    let (silent_at, mut checked_at) = (link.silent_at(), Instant::now());
     while !grace.is_zero() {
         link.touch();
         tokio::time::sleep(grace.min(GRACE_STEP)).await;
         let elapsed = std::mem::replace(&mut checked_at, Instant::now()).elapsed();
-        if context.consensus.has_leader() {
-            grace = grace.saturating_sub(elapsed.min(2 * GRACE_STEP));
+        grace = grace.saturating_sub(elapsed.min(2 * GRACE_STEP));
+        outages.sample();
+        if let Some(until) = outages.extension_of(link).filter(|until| *until > silent_at) {
+            grace = grace.max(until.saturating_duration_since(checked_at));
         }
     }
 }

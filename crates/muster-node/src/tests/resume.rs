@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use muster_core::{Command, DEFAULT_TENANT, JobId, JobState, LEVEL_MAX, SessionId};
+use muster_raft::Role;
 use tokio::time::{Instant, timeout};
 
 use crate::session::SharedSession;
@@ -99,13 +100,33 @@ async fn resumed_lease_counts_as_a_crash_after_the_grace_period() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn grace_period_pauses_without_a_leader() {
+async fn period_without_a_leader_replaces_the_grace_with_the_ttl() {
     let (worker, session) = Worker::start(LEVEL_MAX).await;
     worker.fake.disconnected.store(true, Ordering::SeqCst);
     drop(session);
     assert!(timeout(Duration::from_millis(4_100), worker.loss()).await.is_err());
     worker.fake.disconnected.store(false, Ordering::SeqCst);
-    assert_eq!(worker.loss().await.0.as_secs(), 4);
+    assert_eq!(worker.loss().await.0.as_secs(), 13);
+}
+
+#[tokio::test(start_paused = true)]
+async fn brief_election_restarts_the_ttl_of_a_broken_or_silent_stream() {
+    for is_broken in [true, false] {
+        let (worker, session) = Worker::start(LEVEL_MAX).await;
+        let _silent = (!is_broken).then_some(session);
+        assert!(timeout(Duration::from_secs(4), worker.loss()).await.is_err());
+        worker.fake.set_role(Role::Leader { term: 2 });
+        assert_eq!(worker.loss().await.0.as_secs(), 13, "broken: {is_broken}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn election_before_the_stream_breaks_does_not_extend_the_grace() {
+    let (worker, session) = Worker::start(LEVEL_MAX).await;
+    worker.fake.set_role(Role::Leader { term: 2 });
+    assert!(timeout(Duration::from_secs(1), worker.loss()).await.is_err());
+    drop(session);
+    assert_eq!(worker.loss().await.0.as_secs(), GRACE.as_secs());
 }
 
 #[tokio::test(start_paused = true)]
