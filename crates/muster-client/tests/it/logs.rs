@@ -1,9 +1,10 @@
 //! Tests for the events that a worker writes to its process log.
 
 use std::io;
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use muster_client::{Client, JobError, Worker};
+use muster_client::{Client, JobError, Keyring, Worker};
 use muster_proto::v1;
 use muster_proto::v1::report_ack::Result as Ack;
 use muster_proto::v1::stop_attempt::Reason;
@@ -111,4 +112,29 @@ async fn unreachable_cluster_is_logged() {
     tokio::spawn(async move { client.cluster_status().await });
     let line = lines.with("no node in the cluster is available").await;
     assert!(line.contains(&address) && line.contains("refused"), "{line}");
+}
+
+#[tokio::test]
+async fn ignored_keyring_variable_is_logged() {
+    if std::env::var_os("MUSTER_KEYRING").is_none_or(|path| path.is_empty()) {
+        // Setting a variable in this process is unsafe, so the test runs again in a child process.
+        let output = Command::new(std::env::current_exe().unwrap())
+            .args(["--exact", "logs::ignored_keyring_variable_is_logged"])
+            .env("MUSTER_KEYRING", "keyring.json")
+            .output()
+            .unwrap();
+        let report = String::from_utf8_lossy(&output.stdout);
+        assert!(report.contains(" 1 passed"), "{report}");
+        return;
+    }
+    let (lines, _guard) = Lines::capture();
+    let builder = || Client::builder().addresses(["127.0.0.1:1"]).tenant("acme");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("keyring.json");
+    Keyring::create(&path).unwrap();
+    builder().keyring(Keyring::read(&path).unwrap()).connect_lazy().unwrap();
+    assert!(lines.0.lock().unwrap().is_empty());
+    builder().connect_lazy().unwrap();
+    let line = lines.with("MUSTER_KEYRING is set").await;
+    assert!(line.contains("WARN"), "{line}");
 }
