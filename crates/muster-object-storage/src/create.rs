@@ -1,6 +1,5 @@
-//! Creates a backup: uploads the snapshot files that the backup location does not have yet, then the manifest.
+//! Creates a backup: uploads the snapshot files that it cannot reuse from earlier backups, then the manifest.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,7 +8,6 @@ use muster_raft::Raft;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::age::sealed_length;
 use crate::error::{Error, Result};
 use crate::hash::HashCache;
 use crate::keys::{SigningKey, VerifyKey};
@@ -17,6 +15,7 @@ use crate::manifest::{Manifest, ManifestFile};
 use crate::marker::{Marker, Work};
 use crate::progress::{BackupPhase, Meter, Progress, ProgressSink};
 use crate::repository::Repository;
+use crate::reuse::select_uploads;
 use crate::sealed;
 use crate::throttle::Throttle;
 
@@ -39,7 +38,7 @@ pub struct Created {
     pub manifest: Manifest,
     /// The key that signed the backup, or `None` if it is unsigned.
     pub signed_by: Option<VerifyKey>,
-    /// The number of files uploaded, because the backup location did not have them yet.
+    /// The number of files that were uploaded rather than reused.
     pub new_files: u64,
     /// The total size of the uploaded files in bytes, before encryption.
     pub new_bytes: u64,
@@ -106,22 +105,14 @@ impl BackupCreator {
         failpoint!("backup.create.before_hash", Error::injected);
         let files = self.hash(&linked, progress, stop).await?;
 
-        let known = self.existing_files().await?;
-        let to = self.repository.encryption.to;
-        let length = |file: &ManifestFile| to.map_or(file.bytes, |_| sealed_length(file.bytes));
-        let lacks = |file: &ManifestFile| known.get(&self.repository.file(&file.blake3, to)) != Some(&length(file));
-        let mut wanted: Vec<_> = files.iter().zip(&linked).filter(|(file, _)| lacks(file)).collect();
-        // Files with the same content are stored as one object.
-        wanted.sort_by_key(|(file, _)| file.blake3);
-        wanted.dedup_by_key(|(file, _)| file.blake3);
-        let new_bytes = wanted.iter().map(|(file, _)| file.bytes).sum();
-        let new_files = wanted.len() as u64;
+        let uploads = select_uploads(&self.repository, &files).await?;
+        let new_bytes = uploads.iter().map(|index| files[*index].bytes).sum();
+        let new_files = uploads.len() as u64;
         let mut meter = Meter::new(progress, BackupPhase::Upload, new_bytes);
-        for (file, linked) in wanted {
-            let path = self.repository.file(&file.blake3, to);
+        for index in uploads {
             let sent = |bytes| meter.add(bytes);
             self.repository
-                .put_file(&path, &linked.path, &self.throttle, stop, sent)
+                .put_file(&files[index].blake3, &linked[index].path, &self.throttle, stop, sent)
                 .await?;
         }
         if stop.is_cancelled() {
@@ -131,6 +122,7 @@ impl BackupCreator {
         // pruned.
         marker.ensure_held().await?;
         let id = format!("{:020}-{:08x}", pinned.facts.position.index, rand::random::<u32>());
+        let to = self.repository.encryption.to;
         let manifest = Manifest::new(id, raft.node(), &pinned.facts, files, to);
         let bytes = sealed::seal(&manifest, self.key.as_ref(), &[])?;
         failpoint!("backup.manifest.before_put", Error::injected);
@@ -177,11 +169,5 @@ impl BackupCreator {
         tokio::task::spawn_blocking(work)
             .await
             .map_err(|error| Error::Invalid(format!("the hashing task failed: {error}")))?
-    }
-
-    /// Lists the snapshot files that earlier backups have already uploaded, with their sizes.
-    async fn existing_files(&self) -> Result<HashMap<object_store::path::Path, u64>> {
-        let found = self.repository.list("files", None).await?;
-        Ok(found.into_iter().map(|meta| (meta.location, meta.size)).collect())
     }
 }

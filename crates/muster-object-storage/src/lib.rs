@@ -11,11 +11,13 @@
 //! | `cluster-ID/backups/INDEX-X.json` | The signed manifest of a backup, written last |
 //! | `cluster-ID/files/HASH` | A file of the state store, named by its hash and shared between backups |
 //! | `cluster-ID/files/HASH.KEY.age` | The same file, encrypted |
+//! | `cluster-ID/files/corruption-found` | Written by a verification. No backup reuses a file that is older |
 //! | `cluster-ID/log/FIRST-LAST.seg` | A signed, hash-chained segment of the log |
 //! | `cluster-ID/running/…` | Markers of operations in progress |
 //! | `payloads-ID/TENANT/HASH-TIME-JOB` | A large payload, which is not part of any backup |
 //!
-//! Objects are never modified. See `docs/operations/backup.md` for usage and `docs/internals/adr/012` for the design.
+//! A file may be uploaded again, but the contents of a backup never change. See `docs/operations/backup.md` for usage and
+//! `docs/internals/adr/012` for the design.
 
 mod age;
 mod archive;
@@ -38,6 +40,7 @@ mod progress;
 mod prune;
 mod repository;
 mod restore;
+mod reuse;
 #[cfg(feature = "cloud")]
 mod roots;
 mod sealed;

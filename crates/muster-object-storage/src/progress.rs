@@ -10,7 +10,7 @@ pub enum BackupPhase {
     Pin,
     /// Hashing the backup's files.
     Hash,
-    /// Uploading the files that the backup location does not have yet.
+    /// Uploading the files that are not reused from earlier backups.
     Upload,
     /// Downloading the backup's files.
     Download,

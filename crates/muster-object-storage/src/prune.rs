@@ -99,6 +99,7 @@ async fn work(repository: &Repository, retention: Retention, trust: &Trust, mark
             let object = move |file: &ManifestFile| repository.file(&file.blake3, backup.encrypted_to);
             backup.files.iter().map(object)
         })
+        .chain([repository.corruption_report()])
         .collect();
     let mut files = repository.list("files", None).await?;
     files.retain(|file| !needed.contains(&file.location));

@@ -84,6 +84,11 @@ impl Repository {
         }
     }
 
+    /// Returns the path of the object whose modification time records when a verification last found a corrupt file.
+    pub(crate) fn corruption_report(&self) -> Path {
+        self.at("files", "corruption-found")
+    }
+
     /// Returns the object path of the archived log segment with the entries `first` to `last`.
     pub(crate) fn segment(&self, first: u64, last: u64) -> Path {
         self.at("log", &format!("{first:020}-{last:020}.seg"))
@@ -186,17 +191,18 @@ impl Repository {
     }
 
     /// Uploads a file in chunks at the rate of `throttle`, and calls `sent` with the size of each chunk. The file is
-    /// encrypted if the repository has an encryption key.
+    /// encrypted if the repository has an encryption key. If it does not match `hash`, the stored object is unchanged.
     pub(crate) async fn put_file(
         &self,
-        path: &Path,
+        hash: &[u8; 32],
         from: &std::path::Path,
         throttle: &Throttle,
         stop: &CancellationToken,
         sent: impl FnMut(u64),
     ) -> Result<()> {
-        let mut upload = Upload::new(self.store.clone(), path.clone());
-        let done = send(&mut upload, self.encryption.to.as_ref(), from, throttle, stop, sent).await;
+        let to = self.encryption.to;
+        let mut upload = Upload::new(self.store.clone(), self.file(hash, to));
+        let done = send(&mut upload, to.as_ref(), from, hash, throttle, stop, sent).await;
         if done.is_err() {
             upload.give_up().await;
         }
@@ -225,6 +231,7 @@ async fn send(
     upload: &mut Upload,
     to: Option<&EncryptKey>,
     from: &std::path::Path,
+    hash: &[u8; 32],
     throttle: &Throttle,
     stop: &CancellationToken,
     mut sent: impl FnMut(u64),
@@ -232,6 +239,7 @@ async fn send(
     let reading = || Error::io(format!("reading {}", from.display()));
     let mut file = tokio::fs::File::open(from).await.map_err(reading())?;
     let mut chunk = vec![0; CHUNK];
+    let mut hasher = Box::new(blake3::Hasher::new());
     let mut sealed = Vec::new();
     let mut sealer = to.map(|to| Sealer::new(to, &mut sealed)).transpose()?;
     loop {
@@ -244,6 +252,7 @@ async fn send(
             () = stop.cancelled() => return Err(Error::Cancelled),
         }
         failpoint!("backup.file.before_chunk");
+        hasher.update(&chunk[..read]);
         match &mut sealer {
             None => upload.push(Bytes::copy_from_slice(&chunk[..read])).await?,
             Some(sealer) => {
@@ -252,6 +261,11 @@ async fn send(
             }
         }
         sent(read as u64);
+    }
+    // Hashes are cached, so a file that has since become corrupt would replace an intact object.
+    if hasher.finalize().as_bytes() != hash {
+        let reason = "it has changed on this node's disk; stop the node and run `muster fsck`";
+        return Err(Error::tampered(from.display(), reason));
     }
     if let Some(sealer) = sealer {
         sealer.finish(&mut sealed)?;
@@ -311,6 +325,20 @@ mod tests {
     fn slow_repository(config: ThrottleConfig) -> Repository {
         let store = ThrottledStore::new(ChunkedStore::new(Arc::new(InMemory::new()), 1), config);
         Repository::new(Arc::new(store), Path::from("far"), 7, Encryption::default())
+    }
+
+    #[tokio::test]
+    async fn corrupt_local_file_does_not_replace_its_object() {
+        let repository = crate::Location::in_memory().repository(7);
+        let (file, hash) = (tempfile::NamedTempFile::new().unwrap(), blake3::hash(b"intact"));
+        let (throttle, stop) = (Throttle::new(0), CancellationToken::new());
+        for content in ["intact", "broken"] {
+            std::fs::write(file.path(), content).unwrap();
+            let put = repository.put_file(hash.as_bytes(), file.path(), &throttle, &stop, drop);
+            assert_eq!(put.await.is_ok(), content == "intact");
+        }
+        let stored = repository.get(&repository.file(hash.as_bytes(), None)).await;
+        assert_eq!(stored.unwrap(), "intact");
     }
 
     #[tokio::test(start_paused = true)]

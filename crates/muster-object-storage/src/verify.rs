@@ -53,6 +53,8 @@ pub struct Verified {
 
 /// Verifies that a backup (the newest if `backup` is `None`) and the archived log after it can be restored. Uses a
 /// temporary directory under `scratch`. `payloads` is the store for large payloads, if it is known.
+///
+/// If a file is corrupt, records that in the repository, so that later backups do not reuse it.
 pub async fn verify(
     repository: &Repository,
     backup: Option<&str>,
@@ -94,7 +96,10 @@ async fn in_dir(
     progress: &ProgressSink,
 ) -> Result<Verified> {
     let data = dir.join("data");
-    let mut state = fetch_state(repository, &plan.backup, &data, progress).await?;
+    let mut state = match fetch_state(repository, &plan.backup, &data, progress).await {
+        Err(Error::Tampered { object, reason }) => return Err(report_corruption(repository, object, &reason).await),
+        fetched => fetched?,
+    };
     let store = state.store().clone();
     let scanned = {
         let mut meter = Meter::new(progress, BackupPhase::Read, 0);
@@ -133,6 +138,20 @@ async fn in_dir(
         payloads: total,
         payloads_checked: payloads.is_some() || total == 0,
     })
+}
+
+/// Makes later backups upload all files again. Returns the error for the corrupt object.
+async fn report_corruption(repository: &Repository, object: String, reason: &str) -> Error {
+    let path = repository.corruption_report();
+    let remedy = match repository.put(&path, format!("{object}: {reason}\n").into()).await {
+        Ok(()) => {
+            "The next backup will upload all of its files again; to create it now, run `muster backup create`".into()
+        }
+        Err(error) => format!(
+            "To make the next backup upload all of its files again, repeat this command with write access ({error})"
+        ),
+    };
+    Error::tampered(object, format!("{reason}. {remedy}"))
 }
 
 /// Adds to `blobs` the references to payloads in object storage of all jobs that can still run: live jobs, and dead

@@ -1,8 +1,12 @@
 //! Tests that backups are incremental and that an interrupted backup is not listed.
 
-use std::time::Duration;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
 
-use muster_object_storage::{BackupPhase, Backups, Catalog, Error, Location, Retention, Trust, create, prune, silent};
+use muster_object_storage::{
+    BackupOptions, BackupPhase, Backups, Catalog, DecryptKey, Error, Location, Retention, Trust, create, prune, silent,
+    verify,
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::harness::{Harness, eventually, options};
@@ -38,11 +42,59 @@ async fn second_backup_uploads_only_changed_files() {
     assert_eq!(restored.state_hash, harness.node.point().hash);
 }
 
+/// Creates a backup, and flips a bit in its largest object. Returns the backup's name and that object.
+async fn create_corrupt_backup(harness: &Harness) -> (String, PathBuf) {
+    harness.node.fill(0, 1).await;
+    let id = harness.create().await.manifest.id;
+    let files = harness.files("files").into_iter();
+    let largest = files.max_by_key(|file| file.metadata().unwrap().len()).unwrap();
+    let mut bytes = std::fs::read(&largest).unwrap();
+    bytes[1_000] ^= 1;
+    std::fs::write(&largest, bytes).unwrap();
+    (id, largest)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn next_backup_repairs_corruption_that_verification_found() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = DecryptKey::create(&dir.path().join("key")).unwrap();
+    for encrypt_to in [None, Some(key.encrypt_key())] {
+        let harness = Harness::start(
+            BackupOptions {
+                encrypt_to,
+                ..options()
+            },
+            |_| (),
+        )
+        .await;
+        let location = harness.location.clone().decrypting_with(vec![key.clone()]);
+        let (repository, trust) = (location.repository(harness.repository().cluster()), harness.trust());
+        let check = async |id: &str| verify(&repository, Some(id), &trust, None, dir.path(), &silent()).await;
+        let (first, _) = create_corrupt_backup(&harness).await;
+        let error = check(&first).await.unwrap_err().to_string();
+        prune(&repository, options().retention(), &trust, false).await.unwrap();
+        check(&harness.create().await.manifest.id).await.unwrap();
+        check(&first).await.unwrap();
+        assert!(error.contains("The next backup will upload"), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_corrupt_file_is_repaired_without_verification() {
+    let harness = Harness::start(options(), |_| ()).await;
+    let (_, corrupt) = create_corrupt_backup(&harness).await;
+    let yesterday = SystemTime::now() - Duration::from_hours(25);
+    std::fs::File::open(corrupt).unwrap().set_modified(yesterday).unwrap();
+    harness.create().await;
+    harness.restore("new", None).await.unwrap();
+    assert!(harness.create().await.new_bytes < 1 << 20);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_backup_leaves_no_manifest_or_marker() {
     let harness = Harness::start(options(), |_| ()).await;
     harness.node.fill(0, 8).await;
-    let slow = muster_object_storage::BackupOptions {
+    let slow = BackupOptions {
         bandwidth: 1 << 20,
         archive: false,
         ..options()
@@ -85,7 +137,7 @@ async fn cancelled_backup_leaves_no_manifest_or_marker() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scheduled_backups_are_created_and_old_ones_pruned() {
-    let often = muster_object_storage::BackupOptions {
+    let often = BackupOptions {
         interval: Duration::from_secs(1),
         keep: 2,
         keep_for: Duration::ZERO,
