@@ -50,7 +50,7 @@ test_rust() {
   local name
   [[ " $* " = *" -- "* ]] || set -- "$@" --
   if can_run "the test of backups in S3" python; then use_python; else set -- "$@" --skip backup_and_restore_work_with_s3; fi
-  can_run "the tests of full disks and separate hosts" root ip || set -- "$@" --skip full_disk:: --skip machines::
+  can_run "the tests of full disks and separate hosts" root ip || set -- "$@" --skip full_disk:: --skip mount_point:: --skip machines::
   can_run "the tests without /proc and as process 1" namespaces || set -- "$@" --skip without_proc:: --skip as_pid_1_
   can_run "the test of muster top" script || set -- "$@" --skip top_survives_failover
   can_run "the test of the polling workers in the manual" jq || set -- "$@" --skip example_workers_in_manual

@@ -14,7 +14,7 @@ use crate::log::LogPosition;
 ///
 /// - *Rejected*: the request is invalid and nothing changed ([`Error::NotContiguous`], [`Error::Purged`],
 ///   [`Error::TooLarge`], [`Error::OtherIdentity`]).
-/// - *Cannot open*: [`Error::Locked`], [`Error::NewerFormat`] and [`Error::MarkLost`].
+/// - *Cannot open*: [`Error::Locked`], [`Error::NewerFormat`], [`Error::RestoreUnfinished`] and [`Error::MarkLost`].
 /// - *Corrupt* ([`Error::is_damage`]): the node must not vote or lead until its peers have refilled it.
 /// - *Fatal*: after [`Error::Failed`], [`Error::Database`] or [`Error::Io`] at run time, the node must exit.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -186,6 +186,12 @@ pub enum Error {
     #[error("{dir} is not empty; move its contents elsewhere, or choose another data directory")]
     NotEmpty {
         /// The directory that is not empty.
+        dir: PathBuf,
+    },
+    /// A restore into the data directory was interrupted.
+    #[error("a restore into {dir} was interrupted; empty the directory, and run the restore again")]
+    RestoreUnfinished {
+        /// The data directory.
         dir: PathBuf,
     },
     /// An earlier write or sync failed. The contents of the disk are unknown, so all further operations fail and the

@@ -8,6 +8,9 @@ use muster_failpoint::failpoint;
 
 use crate::{Error, Result};
 
+/// The name of the file with which a data directory is locked.
+pub(crate) const LOCK: &str = "lock";
+
 /// Creates a directory and its parents.
 pub(crate) fn make_dir(dir: &Path) -> Result<()> {
     std::fs::create_dir_all(dir).map_err(Error::io(format!("creating directory {}", dir.display())))
@@ -60,7 +63,7 @@ pub(crate) fn read_small(path: &Path) -> Result<Option<Vec<u8>>> {
 /// Locks a data directory. The lock is released when the returned file is dropped or the process exits, even by
 /// crashing.
 pub(crate) fn lock(dir: &Path) -> Result<File> {
-    let path = dir.join("lock");
+    let path = dir.join(LOCK);
     let doing = || format!("locking {}", path.display());
     let file = OpenOptions::new()
         .create(true)

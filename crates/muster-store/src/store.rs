@@ -16,7 +16,7 @@ use crate::log::high_water_mark::{HighWaterMarkFiles, Owner, Refill};
 use crate::members;
 use crate::refill;
 use crate::space::{Space, SpaceGuard, SpaceLevel};
-use crate::{Error, Identity, LogPosition, LogStore, Result, StateStore, StoreOptions, files};
+use crate::{Error, Identity, LogPosition, LogStore, Result, StateStore, StoreOptions, files, offline};
 
 /// An open data directory. It is cheap to clone, and the directory is unlocked when the last clone is dropped.
 #[derive(Clone, Debug)]
@@ -57,6 +57,9 @@ impl Store {
 
     pub(crate) fn open_locked(options: StoreOptions, lock: File) -> Result<Self> {
         let dir = &options.dir;
+        if dir.join(offline::RESTORING).exists() {
+            return Err(Error::RestoreUnfinished { dir: dir.clone() });
+        }
         let (files, mut mark) = HighWaterMarkFiles::open(dir)?;
         if let Some(found) = mark
             .as_ref()

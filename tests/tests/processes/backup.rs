@@ -6,6 +6,7 @@ mod archive;
 mod drill;
 #[cfg(target_os = "linux")]
 mod memory;
+mod mount_point;
 
 use std::collections::BTreeSet;
 use std::path::Path;

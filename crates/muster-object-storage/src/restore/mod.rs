@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use muster_core::{LogIndex, NodeId};
 use muster_raft::offline::{INDEX_GAP, NewClusterParams, OfflineState};
 use muster_raft::{MemberConfig, StateFacts, is_read_only, read_only_id};
+use muster_store::offline::RestoreTarget;
 use muster_store::{Store, StoreOptions, offline};
 
 use crate::catalog::Catalog;
@@ -108,8 +109,8 @@ pub struct Restored {
     pub nodes: Vec<RestoreNode>,
 }
 
-/// Restores a backup and the archived log into the data directories of a new cluster. The directories are built under
-/// temporary names, which are removed if building fails.
+/// Restores a backup and the archived log into the data directories of a new cluster. If building the data fails,
+/// the directories are left as they were.
 pub async fn restore(request: &RestoreRequest, progress: &ProgressSink) -> Result<Restored> {
     check(request)?;
     let repository = request.location.find(request.from_cluster).await?;
@@ -121,19 +122,19 @@ pub async fn restore(request: &RestoreRequest, progress: &ProgressSink) -> Resul
         .await?;
     let plan = plan::plan(&repository, &catalog, request).await?;
     let first = &request.nodes[0];
-    let working: Vec<PathBuf> = request.nodes.iter().map(|node| working_dir(&node.data)).collect();
-    let made = make(&repository, &catalog, request, &plan, &working, progress).await;
+    let mut targets = Vec::new();
+    let made = make(&repository, &catalog, request, &plan, &mut targets, progress).await;
     let (facts, replayed, beginning) = match made {
         Ok(made) => made,
         Err(error) => {
-            for dir in &working {
-                remove(dir);
+            for error in targets.into_iter().filter_map(|target| target.discard().err()) {
+                tracing::warn!(%error, "could not remove the files of a failed restore");
             }
             return Err(error);
         }
     };
-    for (node, working) in request.nodes.iter().zip(&working) {
-        offline::put_in_place(working, &node.data).map_err(Error::store(format!("node {}", node.node)))?;
+    for (node, target) in request.nodes.iter().zip(targets) {
+        target.finish().map_err(Error::store(format!("node {}", node.node)))?;
     }
     tracing::debug!(node = first.node, "restored");
     Ok(Restored {
@@ -151,20 +152,20 @@ pub async fn restore(request: &RestoreRequest, progress: &ProgressSink) -> Resul
     })
 }
 
+/// Builds the data of each node in a working directory. Each data directory that it locks is added to `targets`.
 async fn make(
     repository: &Repository,
     catalog: &Catalog,
     request: &RestoreRequest,
     plan: &Plan,
-    working: &[PathBuf],
+    targets: &mut Vec<RestoreTarget>,
     progress: &ProgressSink,
 ) -> Result<(StateFacts, u64, NewClusterParams)> {
-    let first = &working[0];
-    for dir in working {
-        // Remove any leftovers of an interrupted restore.
-        remove(dir);
+    for node in &request.nodes {
+        targets.push(RestoreTarget::begin(&node.data).map_err(Error::store(format!("node {}", node.node)))?);
     }
-    let mut state = fetch_state(repository, &plan.backup, first, progress).await?;
+    let working: Vec<PathBuf> = targets.iter().map(RestoreTarget::working_dir).collect();
+    let mut state = fetch_state(repository, &plan.backup, &working[0], progress).await?;
     let replayed = replay(repository, catalog, plan, &request.trust, &mut state, progress).await?;
     let facts = state.facts().ok_or(Error::Empty)?;
     let random = crate::new_cluster_id();
@@ -180,7 +181,7 @@ async fn make(
         members: request.members.clone(),
         index: begin_index(catalog, request, facts.position.index)?,
     };
-    let (nodes, working, first_beginning) = (request.nodes.clone(), working.to_vec(), beginning.clone());
+    let (nodes, first_beginning) = (request.nodes.clone(), beginning.clone());
     let progress = progress.clone();
     blocking(move || {
         let mut meter = Meter::new(&progress, BackupPhase::Write, nodes.len() as u64);
@@ -255,21 +256,6 @@ fn check(request: &RestoreRequest) -> Result<()> {
         return invalid("the id of the new cluster is 0".to_owned());
     }
     Ok(())
-}
-
-/// Returns a temporary directory next to the data directory, so that a rename can move it into place.
-fn working_dir(data: &Path) -> PathBuf {
-    let mut name = data.file_name().unwrap_or_default().to_owned();
-    name.push(".restoring");
-    data.with_file_name(name)
-}
-
-fn remove(dir: &Path) {
-    if let Err(error) = std::fs::remove_dir_all(dir)
-        && error.kind() != std::io::ErrorKind::NotFound
-    {
-        tracing::warn!(%error, dir = %dir.display(), "could not remove a temporary directory");
-    }
 }
 
 /// Opens a directory that the restore created and loads its state. Performs blocking I/O.

@@ -85,7 +85,7 @@ async fn every_point_after_backup_is_restored_exactly() {
     let left: Vec<_> = std::fs::read_dir(harness.dir.path())
         .unwrap()
         .filter_map(|entry| entry.unwrap().file_name().into_string().ok())
-        .filter(|name| name.contains("verify") || name.contains("restoring"))
+        .filter(|name| name.contains("verify"))
         .collect();
     assert!(left.is_empty(), "{left:?}");
 }

@@ -103,7 +103,7 @@ pub async fn recover(request: &RecoverRequest<'_>) -> Result<Recovered, RecoverE
     }
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let old_data_dir = sibling_path(&node.data, &format!("before-recover-{}", since_epoch.as_secs()));
-    let placed = offline::rename(&node.data, &old_data_dir).and_then(|()| offline::put_in_place(&working, &node.data));
+    let placed = offline::rename(&node.data, &old_data_dir).and_then(|()| offline::rename(&working, &node.data));
     placed.map_err(|error| data_error(&node.data, error))?;
     recovered.old_data_dir = Some(old_data_dir);
     Ok(recovered)
