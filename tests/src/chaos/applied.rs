@@ -29,8 +29,8 @@ impl AppliedLogs {
     /// entry's effects are written only once, unless they differ between nodes. All nodes must have exited.
     ///
     /// `last` is the highest node id that was ever used. `ids` are the remaining nodes, each of which must have
-    /// recorded at least one entry.
-    pub(crate) fn merge(&self, world: &World, last: u64, ids: &[u64]) -> u64 {
+    /// recorded at least one entry. Entries that were applied after `until`, by the machine's clock, are omitted.
+    pub(crate) fn merge(&self, world: &World, last: u64, ids: &[u64], until: u64) -> u64 {
         let recorder = &world.recorder;
         let began = machine_clock().saturating_sub(recorder.now());
         // For each log index, the first node that recorded it and the digest of its effects.
@@ -43,6 +43,7 @@ impl AppliedLogs {
             let mut before = 0;
             for entry in AppliedReader::open(&self.0, id) {
                 let mut applied = match entry {
+                    Ok(applied) if applied.at > until => break,
                     Ok(applied) => applied,
                     Err(malformed) => {
                         world.complaints.add(format!("what node {id} recorded: {malformed}"));

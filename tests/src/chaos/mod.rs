@@ -2,6 +2,7 @@
 //! which the checkers of `muster-sim` examine.
 
 mod applied;
+mod drill;
 mod end;
 pub mod failpoints;
 mod faults;

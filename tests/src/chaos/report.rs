@@ -34,6 +34,8 @@ pub struct Report {
     pub gap: (Duration, Duration),
     /// The time from the end of the last fault until all jobs had finished.
     pub drained_after: Duration,
+    /// How long the restore drill took to stop the cluster and check its copies, if the run had one.
+    pub drill_time: Option<Duration>,
     /// The number of leaders that were elected.
     pub leaders: usize,
     /// How often the state hashes of two nodes were compared at the same applied log index.
@@ -117,6 +119,9 @@ impl fmt::Display for Report {
             gap.as_secs_f64(),
             at.as_secs_f64()
         )?;
+        if let Some(time) = self.drill_time {
+            writeln!(f, "the restore drill took {:.1} s", time.as_secs_f64())?;
+        }
         if self.passed() {
             write!(f, "Nothing is wrong. Seed {}.", self.seed)
         } else {

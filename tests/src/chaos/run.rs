@@ -7,12 +7,13 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use muster_sim::check_file;
-use muster_sim::history::{Demands, Header, OperationKind, Record, Recorder};
+use muster_sim::history::{Demands, Header, OperationKind, Record, Recorder, machine_clock};
 use tempfile::TempDir;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::chaos::applied::AppliedLogs;
+use crate::chaos::drill;
 use crate::chaos::end::{self, DRAIN_TIMEOUT};
 use crate::chaos::failpoints;
 use crate::chaos::faults::{Fault, Injector, Log, Machines, memory_limit};
@@ -102,7 +103,7 @@ impl Running {
         }
     }
 
-    /// Heals all faults, waits for all jobs to finish, and checks the history.
+    /// Heals all faults, waits for all jobs to finish, performs the restore drill, and checks the history.
     pub(super) async fn end(self) -> Report {
         let Self {
             options,
@@ -146,6 +147,12 @@ impl Running {
             world.complaints.add("the wait for rest ended in a panic".into());
         }
         let gap = world.calls.gap();
+        // A failpoint campaign ends many clusters, and would spend too long on their drills.
+        let has_drill = !options.failpoints;
+        let mut restore_points = Vec::new();
+        if has_drill {
+            restore_points.push(drill::back_up(&world).await);
+        }
         end::drain(&world).await;
         let drained_after = healed.elapsed();
         let sqs_coverage = sqs.end(&options.faults);
@@ -154,13 +161,25 @@ impl Running {
         end::scan(&world, &injector.observer, &injector.staying()).await;
         progress.abort();
         injector.check_exits();
+        // The history ends here, because the checkers compare it with the final scan.
+        injector.observer.end();
+        let (history_end, drill_started) = (machine_clock(), Instant::now());
+        if has_drill {
+            restore_points.push(drill::stop_cluster(&injector).await);
+        }
         injector.check_logs_for_panics();
         injector.end();
+        for point in restore_points {
+            if let Err(error) = async { point?.check(&dir.path).await }.await {
+                world.complaints.add(format!("the restore drill failed: {error}"));
+            }
+        }
+        let drill_time = has_drill.then(|| drill_started.elapsed());
         if options.progress {
             eprintln!("reading what the nodes recorded");
         }
         let last = injector.next_id.load(Ordering::Relaxed) - 1;
-        let recorded = applied.merge(&world, last, &ids);
+        let recorded = applied.merge(&world, last, &ids, history_end);
         if let Err(fault) = world.recorder.finish() {
             world.complaints.add(format!("writing the history: {fault}"));
         }
@@ -195,6 +214,7 @@ impl Running {
             calls: world.calls.by_kind(),
             gap,
             drained_after,
+            drill_time,
             leaders: injector.observer.leaders(),
             compared: injector.observer.compared(),
             peak_memory: injector.peak_memory.load(Ordering::Relaxed),
@@ -257,11 +277,16 @@ async fn start(options: &Options, path: &Path, history: &Path) -> (Arc<World>, A
     let net = Net::start(port, &peers).await.expect("ports for proxies");
     let payloads = path.join("payloads");
     std::fs::create_dir(&payloads).expect("the directory is writable");
-    let (url, limit) = (payloads.display(), memory_limit(&options.faults) >> 20);
+    let storage = if options.failpoints {
+        format!("\n[payloads]\nurl = \"{}\"\n", payloads.display())
+    } else {
+        drill::tables(path)
+    };
+    let limit = memory_limit(&options.faults) >> 20;
     // The settings below continue the last table, and add the `[store]` table that `residency::configure` needs.
     // With this `flood_jobs`, the workload's small batches count as floods, and are spread over several log entries.
     let raft = format!("[raft]\nmemory_limit = \"{limit}MiB\"\nflood_jobs = 1\n");
-    let mut tables = format!("{EXTRA_CONFIG}\n[payloads]\nurl = \"{url}\"\n\n{raft}");
+    let mut tables = format!("{EXTRA_CONFIG}{storage}\n{raft}");
     if options.failpoints {
         tables.push_str(&failpoints::tables(path));
     } else if options.faults.contains(&Fault::KillFull) {

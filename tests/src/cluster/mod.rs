@@ -423,6 +423,11 @@ impl Cluster {
         self.signal(id, "CONT");
     }
 
+    /// Sends SIGTERM to a node, without waiting for it to exit.
+    pub(crate) fn request_stop(&self, id: u64) {
+        self.signal(id, "TERM");
+    }
+
     /// Sends SIGTERM to a node, waits for it to exit, and returns its exit code.
     pub async fn terminate(&mut self, id: u64) -> Option<i32> {
         self.signal(id, "TERM");

@@ -133,7 +133,6 @@ impl Injector {
 
     /// Kills all nodes and unmounts their disks.
     pub(crate) fn end(&self) {
-        self.observer.end();
         self.cluster().kill_all();
         if let Err(fault) = self.machines.end() {
             self.world.complaints.add(fault.to_string());
