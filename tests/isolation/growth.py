@@ -3,18 +3,17 @@
 import argparse
 import statistics
 import time
-from collections.abc import Callable
 
 from console import add_cases, print_row
-from node import KIND, NOISY, Node, running_node, strictly_ordered
+from node import IDLE_SECONDS, KIND, NOISY, Node, running_node, strictly_ordered
 
 RATIO_MAX = 15
 #: Evicts every job, so that the small backlog is as cold as the large one.
-SETTINGS = '[raft]\nmemory_limit = "1GiB"\n[store]\nresident = "0B"'
+SETTINGS = f'[raft]\nmemory_limit = "1GiB"\n[store]\nresident = "0B"\nflush_interval = "{IDLE_SECONDS}s"'
 #: The number of jobs that remain after the expiry.
 REMAINING = 100
-#: The seconds between the two listings of the remaining jobs.
-LIST_AGAIN_AFTER = 5
+#: The seconds that the node has to evict the expiring jobs and to settle before they are due.
+SETTLE_MARGIN = 20
 COMMANDS = {
     "cancel": f"job cancel --kind {KIND}",
     "priority": f"job set-priority high --kind {KIND}",
@@ -23,14 +22,21 @@ COMMANDS = {
 }
 
 
-def await_eviction(node: Node, count: int) -> None:
+def make_cold(node: Node, count: int) -> float:
+    """Waits until the backlog is on disk, even if it would fit into a memtable. Returns the idle node's CPU use."""
     node.wait_until(lambda: node.backlog("residentJobs") <= count / 20, "the backlog is cold")
+    return node.settle()
 
 
-def cpu_of(node: Node, operation: Callable[[], object]) -> float:
-    before = node.cpu_seconds()
-    operation()
-    return node.cpu_seconds() - before
+class CpuMeter:
+    """Measures a node's CPU time beyond what it would have used while idle."""
+
+    def __init__(self, node: Node, idle_cores: float) -> None:
+        self._node, self._idle_cores = node, idle_cores
+        self._started, self._before = time.monotonic(), node.cpu_seconds()
+
+    def read(self) -> float:
+        return self._node.cpu_seconds() - self._before - self._idle_cores * (time.monotonic() - self._started)
 
 
 def listing_ms(node: Node) -> float:
@@ -48,14 +54,17 @@ def listing_ms(node: Node) -> float:
 def measure_expiry(node: Node, count: int, lead: float | None) -> dict[str, float]:
     # Listings start with the newest job, so they must pass all expired jobs to reach these.
     node.enqueue(REMAINING, lambda _: {})
-    due = node.enqueue_due_together(count, {"expiresIn": "0.001s"}, lead)
-    await_eviction(node, count)
+    due = node.enqueue_due_together(count, {"expiresIn": "0.001s"}, lead, SETTLE_MARGIN)
+    idle_cores = make_cold(node, count)
     assert time.time() < due, "the jobs were due before they were cold; specify a longer --lead"
     time.sleep(max(0, due - time.time() - 0.05))
-    cpu = cpu_of(node, lambda: node.wait_until(lambda: node.count() == REMAINING, "the jobs have expired"))
+    meter = CpuMeter(node, idle_cores)
+    node.wait_until(lambda: node.count() == REMAINING, "the jobs have expired")
+    before_listing = meter.read()
     at_once = listing_ms(node)
-    time.sleep(LIST_AGAIN_AFTER)
-    return {"expiry": cpu, "list, ms": at_once, f"{LIST_AGAIN_AFTER} s later, ms": listing_ms(node)}
+    listing_cpu = meter.read() - before_listing
+    node.settle()
+    return {"expiry": meter.read() - listing_cpu, "list, ms": at_once, "when idle, ms": listing_ms(node)}
 
 
 def measure(case: str, count: int, options: argparse.Namespace) -> dict[str, float]:
@@ -67,8 +76,13 @@ def measure(case: str, count: int, options: argparse.Namespace) -> dict[str, flo
             node.crash(count)
         else:
             node.enqueue(count, lambda _: {})
-        await_eviction(node, count)
-        cpu = cpu_of(node, node.purge if case == "purge" else lambda: node.run(COMMANDS[case]))
+        meter = CpuMeter(node, make_cold(node, count))
+        if case == "purge":
+            node.purge()
+        else:
+            node.run(COMMANDS[case])
+        node.settle()
+        cpu = meter.read()
         live = node.backlog("residentJobs") + node.backlog("coldJobs")
         assert live == (0 if case in ("cancel", "purge") else count), f"{case} left {live} of {count} jobs"
         return {case: cpu}

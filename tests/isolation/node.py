@@ -1,7 +1,6 @@
 """A node with a noisy and a quiet tenant. Calls and commands use the noisy tenant."""
 
 import contextlib
-import os
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -9,7 +8,7 @@ from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
 
-from muster_harness import Cluster, HttpError, environment, eventually, run
+from muster_harness import Cluster, HttpError, environment, eventually, fetch, run
 
 Job = Mapping[str, object]
 
@@ -19,6 +18,8 @@ LIVE_STATES = ("scheduled", "available", "running", "retrying", "blocked")
 DEADLINE = 600
 #: Seconds without an accepted job after which the node counts as full. A checkpoint ends a shorter shortage.
 FULL_AFTER = 2
+#: A node is idle if it uses at most `IDLE_CORES` for `IDLE_SECONDS`, which exceed the pause between two checkpoints.
+IDLE_CORES, IDLE_SECONDS = 0.02, 2
 
 
 def timestamp(seconds: float) -> str:
@@ -46,8 +47,36 @@ class Node(Cluster):
         return run(self.binary, *line.split(), "--timeout", f"{DEADLINE}s", timeout=DEADLINE, **self.process_options())
 
     def cpu_seconds(self) -> float:
-        fields = Path(f"/proc/{self.nodes[1].pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        # This is the id that clock_getcpuclockid returns on Linux. /proc counts only hundredths of a second.
+        return time.clock_gettime(~self.nodes[1].pid << 3 | 2)
+
+    def metric(self, name: str) -> float:
+        """Returns the sum of a metric's series."""
+        samples = (line.rpartition(" ") for line in fetch(f"{self.url(1, 'metrics')}/metrics").splitlines())
+        return sum(float(value) for series, _, value in samples if series.partition("{")[0] == name)
+
+    def wait_until_idle(self) -> float:
+        """Returns the CPU seconds that the idle node uses per second."""
+        deadline = time.monotonic() + DEADLINE
+        while (start := time.monotonic()) < deadline:
+            before = self.cpu_seconds()
+            time.sleep(IDLE_SECONDS)
+            cores = (self.cpu_seconds() - before) / (time.monotonic() - start)
+            if cores <= IDLE_CORES and self.metric("muster_rocksdb_running_compactions") == 0:
+                return cores
+        raise AssertionError(f"the node is still busy after {DEADLINE} s")
+
+    def settle(self) -> float:
+        """Waits until all changes are flushed and compacted, and returns the result of `wait_until_idle`.
+
+        The node's `flush_interval` must not exceed `IDLE_SECONDS`.
+        """
+        self.wait_until_idle()
+        # Only a checkpoint flushes, and only a change causes a checkpoint.
+        checkpoints = self.metric("muster_checkpoint_seconds_count")
+        self.run(f"tenant create checkpoint-{checkpoints:.0f}")
+        self.wait_until(lambda: self.metric("muster_checkpoint_seconds_count") > checkpoints, "a checkpoint is written")
+        return self.wait_until_idle()
 
     def accepts(self, method: str, /, **message: object) -> bool:
         """Returns false if the call or one of its items is rejected for lack of memory."""
@@ -76,12 +105,15 @@ class Node(Cluster):
         accepted = self.fill(count, job)
         assert accepted == count, f"the node accepted only {accepted} of {count} jobs"
 
-    def enqueue_due_together(self, count: int, job: Job, lead: float | None) -> float:
-        """Enqueues jobs that are due `lead` seconds from now, and returns that time."""
+    def enqueue_due_together(self, count: int, job: Job, lead: float | None, margin: float = 3) -> float:
+        """Enqueues jobs that are due `lead` seconds from now, and returns that time.
+
+        By default, they are due at least `margin` seconds after the last enqueue.
+        """
         if lead is None:
             sample, start = min(count // 10 + 1, 30_000), time.monotonic()
             self.enqueue(sample, lambda _: {**job, "tenant": "default", "runAt": "2099-01-01T00:00:00Z"})
-            lead = 3 + 1.7 * (time.monotonic() - start) * count / sample
+            lead = margin + 1.7 * (time.monotonic() - start) * count / sample
         due = time.time() + lead
         scheduled = {**job, "runAt": timestamp(due)}
         self.enqueue(count, lambda _: scheduled)
