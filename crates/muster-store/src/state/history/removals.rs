@@ -31,9 +31,9 @@ pub(in crate::state) struct Removals(Vec<Arc<Removal>>);
 
 impl Removals {
     pub fn add(&mut self, removal: Arc<Removal>) {
-        // Every finished workflow produces a `Retained` removal, and every read scans this list, so they are omitted.
-        // They take effect with the next checkpoint.
-        if !matches!(removal.jobs, Removed::Retained(_)) {
+        // Every read scans this list, so it omits the frequent changes of retention, which take effect with the next
+        // checkpoint.
+        if !matches!(removal.jobs, Removed::Retained(_) | Removed::Released(_)) {
             self.0.push(removal);
         }
     }
