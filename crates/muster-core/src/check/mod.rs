@@ -91,7 +91,7 @@ impl Core {
             holds(job.crashes < options.max_crashes, || {
                 format!("live job {id} crashed {} times", job.crashes)
             })?;
-            let counted = job.failures + job.crashes + u32::from(running);
+            let counted = job.failures + job.crashes + u32::from(running || job.has_stored_success());
             same(&format!("attempts of job {id}"), job.attempts, counted)?;
             if job.state == JobState::Available {
                 holds(job.available_at <= self.meta.now, || {

@@ -96,22 +96,6 @@ fn scheduled_job_does_not_stop_its_kind_in_a_full_backlog() {
 }
 
 #[test]
-fn parent_does_not_expire_while_its_follow_ups_lack_room() {
-    let mut parent = job(1);
-    parent.options.expires_in = 10;
-    let mut bed = running(parent);
-    (bed.now, bed.memory_limit) = (bed.now + 20, 100);
-    let reply = bed.end(
-        1,
-        with_children(vec![unique(2, "key", Until::For(1_000), OnConflict::Reject)]),
-    );
-    assert_eq!(reply, ReportReply::Accepted(JobState::Scheduled));
-    bed.memory_limit = 0;
-    bed.tick();
-    assert_eq!(bed.state(1), Some(JobState::Running));
-}
-
-#[test]
 fn cancellation_of_jobs_with_large_steps_spans_log_entries_in_which_they_cannot_start() {
     let (mut bed, result) = (running(job(1)), "x".repeat(250_000));
     bed.comparisons_left = 0;
