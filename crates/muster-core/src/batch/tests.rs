@@ -235,22 +235,25 @@ fn cancel_takes_1000_jobs_per_entry_and_spares_others() {
 
 #[test]
 fn loader_extends_its_batch_despite_limits_and_suspension() {
-    let mut bed = running(1);
-    (bed.backlog_limit, bed.memory_limit) = (bed.core.backlog_bytes() * 5 / 4, 100);
-    bed.jobs_max(1);
-    bed.suspend("default");
-    let (loader, mut added) = (bed.row(1), job(2));
-    added.put_in_batch(
-        loader.spec.batch().unwrap().batch,
-        Entrance::Attempt(loader.lease.unwrap().id),
-    );
-    added.extras.get_or_insert_default().parent = Some(JobId(1));
-    (added.origin, added.payload.data) = (Origin::Parent, vec![0; 20_000].into());
-    bed.one(Command::EnqueueMany {
-        jobs: vec![added],
-        all_or_nothing: true,
-    });
-    assert_eq!(bed.core.live().total(), 2);
+    for (bytes, is_backlog_full) in [(1, true), (20_000, false)] {
+        let mut bed = running(1);
+        bed.backlog_limit = u64::from(is_backlog_full) * bed.core.backlog_bytes() * 5 / 4;
+        bed.memory_limit = 100;
+        bed.jobs_max(1);
+        bed.suspend("default");
+        let (loader, mut added) = (bed.row(1), job(2));
+        added.put_in_batch(
+            loader.spec.batch().unwrap().batch,
+            Entrance::Attempt(loader.lease.unwrap().id),
+        );
+        added.extras.get_or_insert_default().parent = Some(JobId(1));
+        (added.origin, added.payload.data) = (Origin::Parent, vec![0; bytes].into());
+        bed.one(Command::EnqueueMany {
+            jobs: vec![added],
+            all_or_nothing: true,
+        });
+        assert_eq!(bed.core.live().total(), 2, "a payload of {bytes} bytes");
+    }
 }
 
 #[test]
