@@ -247,7 +247,7 @@ fn samples() -> HandlerRegistry {
 
 async fn echo(job: JobContext) -> Result<Bytes, HandlerError> {
     let data = job.job.payload.data.clone();
-    if data.len() > muster_node::RESULT_BYTES_MAX {
+    if data.len() > muster_core::ranges::RESULT_BYTES_MAX {
         return Err(HandlerError::fatal(
             "too_large",
             "the result exceeds the limit of 256 KiB",

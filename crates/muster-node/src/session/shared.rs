@@ -21,7 +21,7 @@ use super::outbox::{Delivery, Held, Outbox};
 use super::parents::with_omitted_results;
 use super::payloads::{PayloadSource, with_payload};
 use super::reconnect::silence_max;
-use super::size::{message_bytes, too_large};
+use super::size::too_large;
 use super::types::{ReportAck, SessionEnd, SessionInput, SessionOutput, Stop, StopReason};
 use crate::consensus::Consensus;
 use crate::mailbox::Mailbox;

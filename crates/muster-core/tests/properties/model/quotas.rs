@@ -1,6 +1,6 @@
 //! Models tenants' enqueue quotas by recounting their live jobs and bytes for each call.
 
-use muster_core::{Core, Feature, JobSpec, RateLimit, TenantId, Timestamp};
+use muster_core::{Core, Feature, JobSpec, JobState, RateLimit, TenantId, Timestamp};
 
 use super::limits::Bucket;
 use super::{Check, Model, Tenant};
