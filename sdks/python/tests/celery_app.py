@@ -110,6 +110,11 @@ requeue_late = app.task(requeue, name="requeue_late", bind=True, acks_late=True)
 requeue_early = app.task(requeue, name="requeue_early", bind=True)
 
 
+@app.task
+def refuse():
+    raise Reject("never")
+
+
 class OwnStrategy(Task):
     """Handles messages without Celery's request callbacks, as celery-batches does."""
 
@@ -237,6 +242,12 @@ def split(self, items):
 @app.task
 def note_result(result, path):
     append(path, result)
+
+
+@app.task
+def note_failure(task_id):
+    """Celery sends an error callback as a task if it takes only the task id."""
+    append("errors", task_id)
 
 
 @app.task(bind=True)

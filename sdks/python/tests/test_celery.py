@@ -195,6 +195,11 @@ def test_task_that_was_acknowledged_early_is_not_requeued(site, tmp_path):
     assert (job.state, runs(tmp_path / "runs")) == ("dead", ["False"])
 
 
+def test_final_rejection_calls_the_error_callback(site, tmp_path):
+    site.refuse.apply_async(link_error=site.touch.s(path=str(tmp_path / "called")))
+    eventually((tmp_path / "called").exists)
+
+
 def test_custom_strategy_finishes_jobs_by_acknowledgement(site):
     handles = [site.handle(site.batched.delay(action)) for action in ("ack", "reject", "requeue")]
     handles.append(site.handle(site.batched.apply_async(("ack",), serializer="pickle")))
@@ -286,6 +291,20 @@ def test_unsupported_features_and_bad_settings_raise(site):
         celery_app.create_app({"visibility_timeout": 60}).send_task("add")
     with pytest.raises(OperationalError, match="NO_NODE_REACHABLE"):
         celery_app.create_app({"address": f"127.0.0.1:{free_port()}", "timeout": 0.1}).send_task("add")
+
+
+@pytest.mark.parametrize(
+    ("change", "problem"),
+    [
+        ("celery.version_info = (5, 4, 0)", "; install Celery 5.5, 5.6 or 5.7"),
+        ("del celery._state._get_active_apps", "which lacks celery._state._get_active_apps;"),
+    ],
+)
+def test_unsuitable_celery_is_rejected_at_startup(change, problem):
+    program = f"import celery, celery._state; {change}; from muster.celery import Transport"
+    result = subprocess.run([sys.executable, "-c", program], env=environment(), capture_output=True, timeout=TIMEOUT)
+    error = result.stderr.decode().splitlines()[-1]
+    assert "the Muster transport does not support Celery 5." in error and problem in error
 
 
 def test_shutdown_finishes_running_tasks_and_hands_back_reserved_ones(site, queue, tmp_path):

@@ -242,12 +242,11 @@ def test_chord_waits_for_a_full_quota(cluster, site):
 
 
 def test_error_callback_waits_for_a_full_quota(cluster, site, tmp_path):
-    # Celery sends an error callback as a task if it takes only the task id.
-    result = site.decline.apply_async(link_error=site.note_result.s(path=str(tmp_path / "steps")))
+    result = site.decline.apply_async(link_error=site.note_failure.s())
     handle = site.handle(result)
     cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "1")
     with site.worker(**IMPATIENT) as worker:
         eventually(lambda: "slot is blocked" in worker.log() or handle.get().finished)
         cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "none")
         wait_until_idle(site)
-    assert (handle.get().error.type, runs(tmp_path / "steps")) == ("Declined", [result.id])
+    assert (handle.get().error.type, runs(tmp_path / "errors")) == ("Declined", [result.id])

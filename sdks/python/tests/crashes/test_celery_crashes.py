@@ -1,5 +1,6 @@
 """A task that kills its pool process or its worker does not harm other tasks."""
 
+import signal
 import uuid
 
 import pytest
@@ -88,6 +89,14 @@ def test_only_the_task_that_kills_its_pool_process_dies(site, tmp_path):
     assert (job.state, job.error.type, len(runs(tmp_path / "kills"))) == ("dead", "WorkerLostError", 3)
     assert "SIGKILL" in job.error.message
     assert (runs(tmp_path / "runs"), runs(tmp_path / "errbacks")) == (["return"], ["called"])
+
+
+def test_cold_shutdown_is_not_a_crash(site, tmp_path):
+    handle = site.handle(site.on_release.delay(str(tmp_path), "return"))
+    with site.worker("--concurrency=1", lease=30) as worker:
+        eventually(lambda: runs(tmp_path / "runs"))
+        worker.stop(signal.SIGQUIT)
+    assert set(outcomes(handle)) == {"handed_back"}
 
 
 def test_system_exit_in_a_thread_finishes_the_job(site):

@@ -40,7 +40,7 @@ def test_workflows_retries_and_large_results_finish(cluster, site, tmp_path):
     chained = (head | note(site, "second") | group(note(site, "left"), note(site, "right"))).delay()
     summed = chord([site.add.s(1, 2), site.add.s(3, 4)], site.total.s())()
     retried, large = site.flaky.delay(2), site.text.delay(100_000)
-    failed = site.decline.apply_async(link_error=site.note_result.s(path=str(tmp_path / "errors")))
+    failed = site.decline.apply_async(link_error=site.note_failure.s())
     exceed_the_share(cluster, site)
 
     with site.worker("--concurrency=1"):

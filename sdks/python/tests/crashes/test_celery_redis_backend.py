@@ -27,7 +27,7 @@ def site(cluster, redis, tmp_path):
     site = Site(tmp_path, redis, address=cluster.address, tenant=tenant, **{**PATIENT, "lease": 10})
     yield site
     # Otherwise each result unsubscribes when it is garbage collected, possibly after Redis has stopped.
-    site.app.backend.result_consumer.subscribed_to.clear()
+    site.app.backend.result_consumer.cancel_for = lambda task_id: None
 
 
 def final_state(result):

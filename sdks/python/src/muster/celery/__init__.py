@@ -3,6 +3,7 @@
 Set `broker_transport = "muster.celery:Transport"` and `result_backend = "muster.celery:Backend"`.
 """
 
+from . import _internals  # noqa: F401 (checks Celery's version before the other modules use it)
 from ._backend import Backend
 from ._errors import Unsupported
 from ._transport import Transport

@@ -5,13 +5,12 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from celery._state import get_current_worker_task
-
 from .._connection import Connection
 from .._errors import ClusterError
 from .._handles import describe
 from .._ops import run
 from .._proto import jobs_pb2 as pb
+from ._internals import running_task
 from ._message import ATTEMPT
 from ._outages import outlast_outage
 
@@ -25,7 +24,7 @@ def attempt_of(request: Any) -> dict[str, Any] | None:
 
 def current_request() -> Any:
     """Returns the request of the running task, or None unless that task is the attempt of a job."""
-    task = get_current_worker_task()
+    task = running_task()
     return task.request if task and attempt_of(task.request) else None
 
 

@@ -27,7 +27,7 @@ from .._handles import describe
 from .._info import JobInfo
 from .._ops import run
 from .._proto import jobs_pb2, workers_pb2
-from . import _records
+from . import _internals, _records
 from ._attempts import attempt_of, current_request, has_lost_lease
 from ._chord_polls import routed_like_first_task, storing_for_chord
 from ._config import Config
@@ -131,7 +131,7 @@ class Backend(BaseBackend):
         attempt: dict[str, Any] | None = None,
         **_: Any,
     ) -> None:
-        meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
+        meta = _internals.result_meta(self, result=result, state=state, traceback=traceback, request=request)
         data = ensure_bytes(self.encode({**meta, "task_id": str(task_id)}))
         try:
             if attempt and self._succeed(attempt, data):
@@ -170,7 +170,7 @@ class Backend(BaseBackend):
         return describe(self._connection, self._call(jobs_pb2.GetJobRequest(id=job.id), jobs_pb2.GetJobResponse).job)
 
     def _write(self, key: str, state: str, data: bytes = b"") -> None:
-        content_type = None if self.compression else self.content_type
+        content_type = None if _internals.compresses_results(self) else self.content_type
         record = _records.new_record(str(key), data, content_type, state=check.truncate(str(state), 128))
         _records.write(self._config, record, essential=state in states.READY_STATES)
 

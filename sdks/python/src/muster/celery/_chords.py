@@ -14,6 +14,7 @@ from celery import signals, signature, states
 from celery.backends.base import BaseBackend
 from celery.exceptions import ChordError, TaskRevokedError
 
+from . import _internals
 from ._attempts import attempt_of
 from ._outages import log
 
@@ -55,7 +56,7 @@ def _on_prerun(task: Any, **_: Any) -> None:
         _try(task.backend.store_result, _unsent_id(request), results, _UNSENT)
         try:
             # This marks the body as a callback, which not every backend does.
-            task.app.amqp._retry_publish(send, results)
+            _internals.send_as_callback(task.app, send, results)
         except Exception:
             # The caller fails the chord.
             _try(task.backend.forget, _unsent_id(request))
@@ -87,7 +88,7 @@ def _on_revoked(sender: Any, request: Any, expired: bool, **_: Any) -> None:
     """Fails the rest of the chain of a task that the worker discards, because a chord may wait for its last step."""
     if attempt_of(request) and request.chain:
         error = TaskRevokedError("expired" if expired else "revoked")
-        sender.backend._fail_chain(request.chain, error, state=states.REVOKED)
+        _internals.revoke_chain(sender.backend, request, error)
 
 
 def _on_worker_init(sender: Any, **_: Any) -> None:

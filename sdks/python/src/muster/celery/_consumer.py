@@ -6,7 +6,7 @@ import asyncio
 import collections
 import concurrent.futures
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any
 
 from celery import Task
@@ -22,9 +22,9 @@ from ._reconciler import Reconciler, run_outcome_job
 
 
 class Consumer:
-    """`worker` is Celery's consumer, and `queues` is the channel's current list of queues."""
+    """`worker` is Celery's consumer, and `queues` is a live view of the channel's queues."""
 
-    def __init__(self, channel: Any, config: Config, worker: Any, queues: list[str]) -> None:
+    def __init__(self, channel: Any, config: Config, worker: Any, queues: Collection[str]) -> None:
         self._channel = channel
         self._config = config
         self._worker = worker

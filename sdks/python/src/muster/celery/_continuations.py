@@ -9,24 +9,16 @@ the same attempt are never duplicates of each other.
 from __future__ import annotations
 
 import hashlib
-import traceback
 import uuid
 from typing import Any
 
 from celery import signals
-from celery.app import amqp
 
-from . import _message
+from . import _internals, _message
 from ._attempts import attempt_of
 from ._message import ORIGIN
 
 CHORD_UNLOCK = "celery.chord_unlock"
-
-
-def is_sending_callback() -> bool:
-    """Whether Celery is sending the next step of a chain, a linked task or a chord's body."""
-    flag = getattr(amqp, "_callback_publish_retry", None)
-    return bool(flag and flag.get())
 
 
 def is_successor(request: Any, headers: dict[str, Any]) -> bool:
@@ -36,10 +28,7 @@ def is_successor(request: Any, headers: dict[str, Any]) -> bool:
 
 def must_not_fail(request: Any, callback: bool) -> bool:
     """Whether an error from the transport would fail a chord or lose an error callback."""
-    if request.task == CHORD_UNLOCK or (callback and request.chord):
-        return True
-    # Celery does not mark error callbacks, and has no signal that precedes them.
-    return any(frame.f_code.co_name == "_call_task_errbacks" for frame, _ in traceback.walk_stack(None))
+    return bool(request.task == CHORD_UNLOCK or (callback and request.chord)) or _internals.is_sending_error_callback()
 
 
 def _generation(fields: Any) -> tuple[int, int]:

@@ -14,7 +14,7 @@ import socket
 import threading
 import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Protocol, TypeVar
 
 from google.protobuf.message import Message
@@ -123,7 +123,7 @@ class Fetcher:
     def __init__(
         self,
         config: Config,
-        queues: list[str],
+        queues: Collection[str],
         prefetch: Callable[[], int],
         deliver: Callable[[Lease | Exception], None],
         separate_processes: bool,

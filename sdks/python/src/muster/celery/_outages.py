@@ -13,13 +13,13 @@ import time
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
-from celery._state import _task_stack
 from celery.exceptions import SoftTimeLimitExceeded
 from celery.worker import state
 
 from .._connection import Connection
 from .._errors import ClusterError, MusterError
 from ._errors import explain, is_transient
+from ._internals import running_requests
 
 T = TypeVar("T")
 
@@ -60,7 +60,7 @@ def is_handling_task() -> bool:
 
 
 def _must_wait() -> bool:
-    requests = (task.request for task in _task_stack.stack)
+    requests = running_requests()
     in_worker = _handling.get() or any(not (request.called_directly or request.is_eager) for request in requests)
     return in_worker and state.should_terminate is None
 

@@ -19,6 +19,7 @@ from celery.worker import state
 from kombu.transport import virtual
 
 from .._connection import Connection
+from . import _internals
 from ._attempts import is_lost
 from ._chords import has_unsent_body, may_have_sent_body
 from ._errors import LeaseLost, TransientError
@@ -153,7 +154,7 @@ class _Tracker:
             return
         try:
             with handling_task():
-                self._on_failure(info, *arguments, **options)
+                self._on_failure(_internals.complete_failure(self._request, info, error), *arguments, **options)
         finally:
             if isinstance(error, Retry | Ignore):
                 self._lease.succeed()
@@ -170,7 +171,8 @@ class _Tracker:
         # `retry()` wraps the transport's `Reject` in another one.
         while isinstance(reason, Reject) and not reason.requeue:
             reason = reason.reason
-        if isinstance(reason, LeaseLost) or (process_lost and state.should_terminate is not None):
+        terminated = state.should_terminate is not None or _internals.is_cancelled(self._request)
+        if isinstance(reason, LeaseLost) or (process_lost and terminated):
             lease.hand_back()
         elif process_lost and can_retry:
             log.error("Task %s lost its process and will run again: %s", name, error)
@@ -225,6 +227,7 @@ def _on_rejected(message: Any, exc: BaseException | None, **_: Any) -> None:
         message.lease.fail_with(exc)
 
 
+_internals.pass_late_rejections(lambda request: ATTEMPT in (request.get("properties") or {}))
 signals.task_received.connect(_on_received)
 signals.task_unknown.connect(_on_unknown)
 signals.task_rejected.connect(_on_rejected)

@@ -11,7 +11,7 @@ from celery.exceptions import Reject
 
 from .. import _values as check
 from .._errors import ClusterError, InvalidArgument, OutcomeUnknown
-from . import _continuations, _full_backlog, _message
+from . import _continuations, _full_backlog, _internals, _message
 from ._attempts import current_request, has_lost_lease
 from ._config import Config
 from ._errors import LeaseLost, TransientError, broker_errors, explain
@@ -31,7 +31,7 @@ def publish(channel: Any, config: Config, message: dict[str, Any], queues: list[
         with broker_errors():
             _enqueue(channel, config, message, queues)
     except InvalidArgument as error:
-        if error.field != "payload" or not _continuations.is_sending_callback():
+        if error.field != "payload" or not _internals.is_sending_callback():
             raise
         # The previous task has done its work, so the failure belongs to the task that cannot be sent.
         log.error("Cannot send task %s[%s]: %s", message["headers"]["task"], message["headers"]["id"], error)
@@ -44,7 +44,7 @@ def _enqueue(channel: Any, config: Config, message: dict[str, Any], queues: list
     if number and priority is None:
         warnings.warn(f"Muster ignores priority {number}; add it to the transport option priorities", stacklevel=1)
     connection, request = config.client._connection, current_request()
-    callback = request is not None and _continuations.is_sending_callback()
+    callback = request is not None and _internals.is_sending_callback()
     successor = request is not None and not callback and _continuations.is_successor(request, headers)
     identity = _continuations.identify(channel, request, message) if callback or successor else None
     keys = _continuations.keys_of(request, identity, queues) if identity else [None] * len(queues)

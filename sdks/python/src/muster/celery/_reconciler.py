@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Any
 
 from celery import states
@@ -48,7 +48,7 @@ class Reconciler:
 
     purpose = "pass cancelled, expired and dead jobs to the result backend"
 
-    def __init__(self, config: Config, queues: list[str], fetcher: Fetcher) -> None:
+    def __init__(self, config: Config, queues: Collection[str], fetcher: Fetcher) -> None:
         self.interval = min(config.lease / 6, _INTERVAL_SECONDS_MAX)
         self._connection = config.client._connection
         self._queues = queues
@@ -70,8 +70,10 @@ class Reconciler:
 
     async def _read(self, feed: Feed) -> None:
         async for page in feed.read():
+            # The main thread can change the queues during a search of the view.
+            queues = set(self._queues)
             for job in page:
-                if job.schema_version == _message.VERSION and job.queue in self._queues and _may_be_unrecorded(job):
+                if job.schema_version == _message.VERSION and job.queue in queues and _may_be_unrecorded(job):
                     self._pending[job.id] = self._connection.prepare(_outcome_job(job))
             while len(self._pending) >= PAGE_SIZE:
                 if not await self._run_pending():

@@ -8,8 +8,6 @@ from functools import cached_property
 from typing import Any
 
 from celery import Celery, current_app
-from celery._state import _get_active_apps
-from celery.worker import consumer as celery_consumer
 from kombu import serialization
 from kombu.transport import virtual
 
@@ -18,7 +16,7 @@ from .. import _values as check
 from .._errors import InvalidArgument
 from .._ops import run
 from .._proto import jobs_pb2 as pb
-from . import _ping
+from . import _internals, _ping
 from ._config import Config, own_options
 from ._consumer import Consumer
 from ._errors import Unsupported, broker_errors
@@ -31,6 +29,8 @@ class Channel(virtual.Channel):
         super().__init__(connection, **options)
         self._config = connection.config
         self._consumer: Consumer | None = None
+        #: The worker's queues, by consumer tag.
+        self._queues: dict[str, str] = {}
         self._pings: dict[str, _ping.Ping] = {}
 
     def basic_publish(self, message: dict[str, Any], exchange: str, routing_key: str, **_: Any) -> None:
@@ -53,7 +53,7 @@ class Channel(virtual.Channel):
                 queue(self).declare()
             if self.typeof(exchange).type == "fanout":
                 raise Unsupported(f"broadcast queues and fanout exchanges, such as {exchange!r}")
-        queues = sorted(self._lookup(exchange, routing_key))
+        queues = _internals.bound_queues(self, exchange, routing_key)
         if not queues:
             raise InvalidArgument("routing_key", f"task_queues binds no queue to {routing_key!r} on {exchange!r}")
         return queues
@@ -103,14 +103,14 @@ class Channel(virtual.Channel):
     def basic_consume(
         self, queue: str, no_ack: bool, callback: Callable[[Any], None], consumer_tag: str, **options: Any
     ) -> None:
-        worker = _worker_of(callback)
+        worker = _internals.worker_of(callback)
         if ping := _ping.take_sent(queue):
             self._pings[queue] = ping
         elif worker and not worker.hub:
             raise Unsupported("the gevent and eventlet pools; use --pool prefork, threads or solo")
         elif worker:
-            check.name("queue", queue)
-            self._consumer = self._consumer or Consumer(self, self._config, worker, self._active_queues)
+            self._queues[consumer_tag] = check.name("queue", queue)
+            self._consumer = self._consumer or Consumer(self, self._config, worker, self._queues.values())
             self._consumer.receivers[queue] = callback
         elif not self.connection.in_worker:
             raise Unsupported("event monitors such as Flower, rpc:// or other kombu consumers")
@@ -126,7 +126,8 @@ class Channel(virtual.Channel):
 
     def basic_cancel(self, consumer_tag: str) -> None:
         super().basic_cancel(consumer_tag)
-        if self._consumer and not self._active_queues:
+        self._queues.pop(consumer_tag, None)
+        if self._consumer and not self._queues:
             self._consumer.fetcher.stop()
 
     def close(self) -> None:
@@ -134,13 +135,6 @@ class Channel(virtual.Channel):
         consumer, self._consumer = self._consumer, None
         if consumer:
             consumer.fetcher.close()
-
-
-def _worker_of(callback: Callable[[Any], None]) -> Any:
-    """Returns Celery's consumer if this is the callback of its kombu consumer, which kombu does not pass on."""
-    handler = getattr(getattr(callback, "__self__", None), "on_decode_error", None)
-    owner = getattr(handler, "__self__", None)
-    return owner if isinstance(owner, celery_consumer.Consumer) else None
 
 
 class Transport(virtual.Transport):
@@ -170,7 +164,7 @@ class Transport(virtual.Transport):
         def broker(connection: Any) -> object:
             return connection.transport_cls, own_options(connection.transport_options)
 
-        apps = [app for app in list(_get_active_apps()) if app.configured]
+        apps = [app for app in _internals.active_apps() if app.configured]
         return [app for app in apps if broker(app.connection_for_write()) == broker(self.client)] or [current_app]
 
     def register_with_event_loop(self, connection: Any, loop: Any) -> None:
