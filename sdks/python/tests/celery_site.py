@@ -2,9 +2,11 @@
 
 import json
 
+from hatchling.metadata.core import ProjectMetadata
+
 import celery_app
 import muster
-from harness import WorkerProcess
+from harness import TESTS, WorkerProcess
 from muster_harness import TIMEOUT
 
 WAIT = {"timeout": TIMEOUT, "interval": 0.02}
@@ -35,6 +37,16 @@ class Site:
 
     def handle(self, result):
         return self.client.handle(self.jobs(result)[-1].id)
+
+
+def install_entry_points(directory):
+    """Gives the processes that run in this directory the entry points of the installed SDK."""
+    metadata = directory / "muster_jobs-0.dist-info"
+    metadata.mkdir()
+    (metadata / "METADATA").write_text("Name: muster-jobs\nVersion: 0\n")
+    with open(metadata / "entry_points.txt", "w") as file:
+        for group, entries in ProjectMetadata(str(TESTS.parent), None).core.entry_points.items():
+            print(f"[{group}]", *(f"{name} = {value}" for name, value in entries.items()), sep="\n", file=file)
 
 
 def started(directory):

@@ -20,7 +20,7 @@ from kombu.exceptions import OperationalError
 
 import celery_app
 import muster
-from celery_site import PATIENT, WAIT, Site, outcomes, runs, started
+from celery_site import PATIENT, WAIT, Site, install_entry_points, outcomes, runs, started
 from harness import TESTS, WorkerProcess, environment, is_alive
 from muster._proto import jobs_pb2
 from muster.celery import Unsupported, _outages
@@ -287,8 +287,8 @@ def test_unsupported_features_and_bad_settings_raise(site):
         site.add.apply_async((1, 2), priority=3)
     with pytest.raises(Unsupported, match="task_protocol 1"):
         celery_app.create_app(site.options, task_protocol=1).send_task("add")
-    with pytest.raises(muster.InvalidArgument, match="visibility_timeout: unknown option"):
-        celery_app.create_app({"visibility_timeout": 60}).send_task("add")
+    with pytest.raises(muster.InvalidArgument, match="tenat: unknown option; did you mean tenant"):
+        celery_app.create_app({**site.options, "tenat": "shop"}).send_task("add")
     with pytest.raises(OperationalError, match="NO_NODE_REACHABLE"):
         celery_app.create_app({"address": f"127.0.0.1:{free_port()}", "timeout": 0.1}).send_task("add")
 
@@ -368,6 +368,7 @@ def test_migration_example_on_both_systems(cluster, tmp_path):
     for path in (TESTS.parent / "examples/from_celery").glob("*.py"):
         assert f"```python\n{path.read_text()}```" in page, f"the page does not show the current {path.name}"
         shutil.copy(path, tmp_path)
+    install_entry_points(tmp_path)
     tenant = f"shop-{uuid.uuid4()}"
     cluster.cli("tenant", "create", tenant)
     variables = {"MUSTER_ADDRESS": cluster.address, "MUSTER_TENANT": tenant}

@@ -1,2 +1,2 @@
-broker_transport = "muster.celery:Transport"
-result_backend = "muster.celery:Backend"
+broker_url = "muster://"
+result_backend = "muster://"

@@ -1,6 +1,6 @@
 """Runs a Celery application on Muster.
 
-Set `broker_transport = "muster.celery:Transport"` and `result_backend = "muster.celery:Backend"`.
+Set `broker_url = "muster://HOST"` and `result_backend = "muster://"`.
 """
 
 from . import _internals  # noqa: F401 (checks Celery's version before the other modules use it)

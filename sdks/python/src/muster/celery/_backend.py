@@ -30,7 +30,7 @@ from .._proto import jobs_pb2, workers_pb2
 from . import _internals, _records
 from ._attempts import attempt_of, current_request, has_lost_lease
 from ._chord_polls import routed_like_first_task, storing_for_chord
-from ._config import Config
+from ._config import backend_config
 from ._errors import TransientError, explain
 from ._message import VERSION
 from ._outages import is_backlog_full, is_handling_task, log, outlast_outage
@@ -63,11 +63,11 @@ class Backend(BaseBackend):
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
-        self._config = Config(self.app.conf.broker_transport_options)
+        self._config = backend_config(self.app, self.url)
         self._connection = self._config.client._connection
 
     def as_uri(self, include_password: bool = False) -> str:
-        return f"muster+{self._connection.config.addresses[0]}"
+        return self._config.as_uri(include_password)
 
     def exception_safe_to_retry(self, exc: Exception) -> bool:
         cause = exc.__cause__ or exc

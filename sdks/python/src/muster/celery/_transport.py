@@ -16,8 +16,8 @@ from .. import _values as check
 from .._errors import InvalidArgument
 from .._ops import run
 from .._proto import jobs_pb2 as pb
-from . import _internals, _ping
-from ._config import Config, own_options
+from . import _internals, _ping, _url
+from ._config import broker_config, own_options
 from ._consumer import Consumer
 from ._errors import Unsupported, broker_errors
 from ._outages import outlast_outage
@@ -25,6 +25,8 @@ from ._publisher import publish
 
 
 class Channel(virtual.Channel):
+    from_transport_options = ()
+
     def __init__(self, connection: Transport, **options: Any) -> None:
         super().__init__(connection, **options)
         self._config = connection.config
@@ -142,14 +144,12 @@ class Transport(virtual.Transport):
     driver_type = driver_name = "muster"
     can_parse_url = True
     implements = virtual.Transport.implements.extend(asynchronous=True)
-    # Only the replies to a ping are polled by kombu.
-    polling_interval = 0.1
 
     def __init__(self, client: Any, **options: Any) -> None:
         super().__init__(client, **options)
-        if str(client.hostname).startswith("muster"):
-            raise InvalidArgument("broker_url", "not used; set address in broker_transport_options, or MUSTER_ADDRESS")
-        self.config = Config(client.transport_options)
+        self.config = broker_config(client)
+        # Only the replies to a ping are polled by kombu. This replaces the option of the same name.
+        self.polling_interval = 0.1
         self.in_worker = False
 
     @property
@@ -162,7 +162,8 @@ class Transport(virtual.Transport):
         """The applications that use this broker. `current_app` is not one of them in most threads of a producer."""
 
         def broker(connection: Any) -> object:
-            return connection.transport_cls, own_options(connection.transport_options)
+            url = connection.hostname if _url.is_muster(connection.hostname) else None
+            return connection.transport_cls, url, own_options(connection.transport_options)
 
         apps = [app for app in _internals.active_apps() if app.configured]
         return [app for app in apps if broker(app.connection_for_write()) == broker(self.client)] or [current_app]
@@ -175,7 +176,7 @@ class Transport(virtual.Transport):
         super().drain_events(connection, None if timeout is None else timeout + _ping.POLL_SECONDS)
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
-        return f"muster+{self.config.client._connection.config.addresses[0]}"
+        return self.config.as_uri(include_password, mask)
 
     def driver_version(self) -> str:
         return __version__
