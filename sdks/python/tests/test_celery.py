@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
@@ -228,6 +229,23 @@ def test_result_poll_lists_only_finished_jobs(site, monkeypatch):
     monkeypatch.setattr(connection, "call", lambda request, *rest: lists.append(request) or call(request, *rest))
     assert result.state == "PENDING"
     assert [min(request.states, default=0) for request in lists] == [jobs_pb2.JOB_STATE_SUCCEEDED]
+
+
+def test_get_returns_when_the_job_finishes_and_not_at_the_next_interval(site, tmp_path):
+    # Another process has only the task id. The task runs as two jobs.
+    result = site.app.AsyncResult(site.on_release.delay(str(tmp_path), "retry").id)
+    started_at = time.monotonic()
+    assert result.get(timeout=TIMEOUT, interval=TIMEOUT, on_interval=(tmp_path / "release").touch) == "retry"
+    assert time.monotonic() - started_at < TIMEOUT
+
+
+def test_get_does_not_poll_a_live_job(site, monkeypatch):
+    result = site.add.apply_async((1, 2), countdown=3_600)
+    reads, read = [], result.backend._get_task_meta_for
+    monkeypatch.setattr(result.backend, "_get_task_meta_for", lambda task_id: reads.append(task_id) or read(task_id))
+    with pytest.raises(result.TimeoutError):
+        result.get(timeout=0.5, interval=0.01)
+    assert len(reads) <= 3
 
 
 def unsent_chord(site, size):

@@ -7,6 +7,7 @@ stores states that have no place in a job, even for tasks that were never sent. 
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Callable
 from typing import Any
@@ -28,6 +29,7 @@ from ._config import backend_config
 from ._errors import TransientError, explain
 from ._outages import is_backlog_full, is_handling_task, log, outlast_outage
 from ._task_states import FORGOTTEN, TaskStates
+from ._waiting import Waiter
 
 # A larger value is stored as a record instead. Release 0.3 accepts no larger result.
 _RESULT_BYTES_MAX = 64 << 10
@@ -83,7 +85,7 @@ class Backend(BaseBackend):
         no_ack: bool = True,
         on_interval: Callable[[], None] | None = None,
     ) -> Any:
-        """Polls a task. `get()` passes an `on_interval` that reads each unfinished parent and raises its error."""
+        """Waits for a task. `get()` passes an `on_interval` that reads each unfinished parent and raises its error."""
         next_check = time.monotonic()
 
         def check_parents() -> None:
@@ -95,11 +97,23 @@ class Backend(BaseBackend):
                 finished_at = time.monotonic()
                 next_check = finished_at + _PARENT_CHECK_PAUSE * (finished_at - started_at)
 
-        meta = super().wait_for(task_id, timeout, interval, no_ack, check_parents)
+        meta = self._wait(str(task_id), _internals.wait_limit(timeout), interval, check_parents)
         if on_interval and meta["status"] in states.PROPAGATE_STATES:
             # A parent may have failed since the last check, and its exception takes precedence over a `ChordError`.
             on_interval()
         return meta
+
+    def _wait(self, task_id: str, limit: float, interval: float, on_interval: Callable[[], None]) -> Any:
+        """As with Celery's other backends, only the pauses count towards the limit."""
+        with contextlib.closing(Waiter(self._connection, task_id)) as waiter:
+            meta = self.get_task_meta(task_id)
+            while meta["status"] not in states.READY_STATES:
+                on_interval()
+                if waiter.waited >= limit:
+                    raise self.TimeoutError("The operation timed out.")
+                if waiter.pause(min(interval, limit - waiter.waited)) or waiter.waited >= limit:
+                    meta = self.get_task_meta(task_id)
+            return meta
 
     def _store_result(
         self,

@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextvars
 import importlib
 import itertools
+import math
 import sys
 import traceback
 from collections.abc import Callable, Iterator
@@ -103,6 +104,11 @@ def result_meta(backend: Any, **fields: Any) -> dict[str, Any]:
 
 def compresses_results(backend: Any) -> bool:
     return not _BEFORE_5_7 and bool(backend.compression)
+
+
+def wait_limit(timeout: float | None) -> float:
+    """Before 5.7, a timeout of 0 means that there is no limit."""
+    return math.inf if timeout is None or (timeout == 0 and _BEFORE_5_7) else timeout
 
 
 def is_cancelled(request: Any) -> bool:

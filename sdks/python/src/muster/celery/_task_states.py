@@ -28,7 +28,7 @@ M = TypeVar("M", bound=Message)
 FORGOTTEN = "muster.forgotten"
 # A list of finished jobs uses an index, whereas a node may have to scan the tenant's live jobs.
 _FINISHED = [pb.JOB_STATE_SUCCEEDED, pb.JOB_STATE_DEAD, pb.JOB_STATE_CANCELLED, pb.JOB_STATE_EXPIRED]
-LIVE = [state for state in pb.JobState.values() if state and state not in _FINISHED]
+LIVE: list[Any] = [state for state in pb.JobState.values() if state and state not in _FINISHED]
 # A task's final state is among its latest jobs and records, even if a retry overtakes the record of that retry.
 _LATEST = 20
 
