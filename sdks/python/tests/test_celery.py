@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -17,6 +18,7 @@ import pytest
 from celery import chord, group
 from celery.exceptions import ChordError, TaskRevokedError
 from celery.result import GroupResult
+from celery.utils.functional import regen
 from kombu.exceptions import OperationalError
 
 import celery_app
@@ -246,6 +248,25 @@ def test_get_does_not_poll_a_live_job(site, monkeypatch):
     with pytest.raises(result.TimeoutError):
         result.get(timeout=0.5, interval=0.01)
     assert len(reads) <= 3
+
+
+@pytest.mark.parametrize("method", ["get", "ready"])
+def test_results_of_a_group_are_read_concurrently(site, monkeypatch, method):
+    members = [site.app.AsyncResult(str(uuid.uuid4())) for _ in range(5)]
+    backend, together = members[0].backend, threading.Barrier(4, timeout=TIMEOUT)
+    for number, member in enumerate(members):
+        backend.mark_as_done(member.id, number)
+    read = backend._get_task_meta_for
+
+    def read_together(task_id):
+        if task_id != members[0].id:
+            together.wait()
+        return read(task_id)
+
+    monkeypatch.setattr(backend, "_get_task_meta_for", read_together)
+    # A group that was created from a generator has a lazy list of results.
+    grouped = site.app.GroupResult("group", regen(iter(members)))
+    assert getattr(grouped, method)() == {"get": [0, 1, 2, 3, 4], "ready": True}[method]
 
 
 def unsent_chord(site, size):

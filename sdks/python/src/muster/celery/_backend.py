@@ -22,7 +22,7 @@ from .. import _values as check
 from .._errors import ClusterError, MusterError
 from .._ops import run
 from .._proto import workers_pb2
-from . import _internals, _records
+from . import _groups, _internals, _records
 from ._attempts import attempt_of, current_request, has_lost_lease
 from ._chord_polls import routed_like_first_task, storing_for_chord
 from ._config import backend_config
@@ -46,7 +46,8 @@ class Backend(BaseBackend):
         super().__init__(*arguments, **options)
         self._config = backend_config(self.app, self.url)
         self._connection = self._config.client._connection
-        self._states = TaskStates(self._connection, self.decode)
+        self.task_states = TaskStates(self._connection, self.decode)
+        _groups.install(self.app)
 
     def as_uri(self, include_password: bool = False) -> str:
         return self._config.as_uri(include_password)
@@ -164,7 +165,7 @@ class Backend(BaseBackend):
         _records.write(self._config, record, essential=state in states.READY_STATES)
 
     def _get_task_meta_for(self, task_id: str) -> dict[str, Any]:
-        return dict(self.meta_from_decoded(self._states.current(task_id)))
+        return dict(self.meta_from_decoded(self.task_states.current(task_id)))
 
     def _forget(self, task_id: str) -> None:
         self._write(task_id, FORGOTTEN)
@@ -174,8 +175,8 @@ class Backend(BaseBackend):
         return result
 
     def _restore_group(self, group_id: str) -> dict[str, Any] | None:
-        records = self._states.latest(f"group:{group_id}")
-        return {"result": result_from_tuple(self._states.read(records[0])["result"], self.app)} if records else None
+        records = self.task_states.latest(f"group:{group_id}")
+        return {"result": result_from_tuple(self.task_states.read(records[0])["result"], self.app)} if records else None
 
     def _delete_group(self, group_id: str) -> None:
         self._write(f"group:{group_id}", FORGOTTEN)

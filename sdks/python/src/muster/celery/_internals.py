@@ -36,6 +36,7 @@ _REQUIRED = {
     "KeyValueStoreBackend._restore_group KeyValueStoreBackend._delete_group"
     + ("" if _BEFORE_5_7 else " Backend._fail_chain"),
     "celery.concurrency.base": "BasePool.on_apply",
+    "celery.result": "AsyncResult._maybe_set_cache",
     "celery.worker.consumer": "Consumer.on_decode_error",
     "celery.worker.request": "Request._already_cancelled Request._context Request.revoked Request.reject "
     "Request.on_accepted Request.on_success Request.on_failure Request.on_timeout",
@@ -104,6 +105,14 @@ def result_meta(backend: Any, **fields: Any) -> dict[str, Any]:
 
 def compresses_results(backend: Any) -> bool:
     return not _BEFORE_5_7 and bool(backend.compression)
+
+
+def is_cached(result: Any) -> bool:
+    return result._cache is not None
+
+
+def cache_if_ready(result: Any, meta: dict[str, Any]) -> None:
+    result._maybe_set_cache(meta)
 
 
 def wait_limit(timeout: float | None) -> float:
