@@ -56,6 +56,14 @@ def test_task_is_one_job_with_its_result(site):
     assert site.app.AsyncResult(result.id).state == "PENDING"
 
 
+def test_success_is_reported_once(site, queue):
+    with site.worker("--queues", queue, "--concurrency=1", "--include=celery_call_log") as worker:
+        assert site.add.apply_async((1, 2), queue=queue).get(**WAIT) == 3
+        # The worker sends its outstanding reports before it exits.
+        assert worker.stop() == 0
+    assert runs(site.directory / "calls").count("ReportAttemptRequest") == 1
+
+
 def test_large_result_binary_message_and_custom_id(site):
     result = site.text.apply_async((100_000,), compression="zlib", task_id="report 17")
     assert result.get(**WAIT) == "x" * 100_000

@@ -157,6 +157,7 @@ class Backend(BaseBackend):
             if error.reason != "LEASE_LOST":
                 raise
             log.warning("Job %s lost its lease, so the result of this attempt is discarded", attempt["id"])
+        attempt["reported"] = True
         return True
 
     def _write(self, key: str, state: str, data: bytes = b"") -> None:

@@ -38,8 +38,7 @@ class Consumer:
         worker.hub.add_reader(self._reader, self._run_posted)
         qos = channel.qos
         separate_processes = isinstance(worker.pool, prefork.TaskPool)
-        if not separate_processes:
-            _outcomes.report_late_errors(worker.pool)
+        _outcomes.wrap_tracer(worker.pool, separate_processes)
         self.fetcher = Fetcher(
             config,
             queues,

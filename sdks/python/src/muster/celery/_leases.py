@@ -65,6 +65,8 @@ class Lease:
         #: Whether the task class has its own `Strategy`, which decides when and how the task runs.
         self.custom_strategy = False
         self.report: concurrent.futures.Future[pb.AttemptReport] = concurrent.futures.Future()
+        #: Whether the result backend has reported the task's success, together with its result.
+        self.reported = False
         self.lost = False
         self.cancel_requested = False
         #: Whether the task was passed to the pool or to a custom strategy.
@@ -282,7 +284,7 @@ class Fetcher:
                 lease.withdraw()
 
     async def _report(self, report: pb.AttemptReport, lease: Lease) -> None:
-        while lease.started or not lease.lost:
+        while not lease.reported and (lease.started or not lease.lost):
             try:
                 if lease.started and report.WhichOneof("outcome") in ("preempted", "snoozed"):
                     note = pb.JobNote(job_id=report.job_id, fence=report.fence, checkpoint=_REQUEUED)
@@ -292,7 +294,7 @@ class Fetcher:
                 await self._call(pb.ReportAttemptRequest(report=report), pb.ReportAttemptResponse)
                 return
             except ClusterError as error:
-                # The result backend has already reported the success of a task that stores its result.
+                # A custom strategy can report the success through the result backend without notice.
                 if error.reason == "LEASE_LOST" and report.HasField("succeeded"):
                     return
                 log.warning("Cannot report job %s: %s", report.job_id, error)

@@ -8,6 +8,7 @@ acknowledging or rejecting their messages.
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Callable
 from typing import Any
 
@@ -71,23 +72,34 @@ def settle_rejected(message: Message, requeue: bool) -> None:
         message.lease.fail("Reject", "the task's strategy rejected the message")
 
 
-def report_late_errors(pool: Any) -> None:
-    """Makes the threads and solo pools report an error that is raised after the task's function, as prefork does.
-
-    It is a `Reject` or an error of the result backend.
-    """
+def wrap_tracer(pool: Any, separate_processes: bool) -> None:
     apply = pool.on_apply
+    trace = _trace if separate_processes else _trace_in_worker_process
 
     def on_apply(target: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
-        def trace(*arguments: Any, **options: Any) -> Any:
-            try:
-                return target(*arguments, **options)
-            except Exception:
-                return True, ExceptionInfo(internal=True), 0.0
-
-        return apply(trace, *arguments, **options)
+        return apply(functools.partial(trace, target), *arguments, **options)
 
     pool.on_apply = on_apply
+
+
+class _Reported(tuple[bool, Any, float]):
+    """The outcome of a task whose job the result backend has already finished."""
+
+
+def _trace(target: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
+    """Runs in the pool. Celery's tracer takes the request as its third argument, but a custom strategy's may not."""
+    outcome = target(*arguments, **options)
+    request = arguments[2] if len(arguments) > 2 and isinstance(arguments[2], dict) else {}
+    reported = (request.get("properties") or {}).get(ATTEMPT, {}).get("reported")
+    return _Reported(outcome) if reported and isinstance(outcome, tuple) else outcome
+
+
+def _trace_in_worker_process(target: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
+    """Reports an error that is raised after the task's function, as prefork does: a `Reject` or a backend's error."""
+    try:
+        return _trace(target, *arguments, **options)
+    except Exception:
+        return True, ExceptionInfo(internal=True), 0.0
 
 
 class _Tracker:
@@ -128,6 +140,7 @@ class _Tracker:
         if isinstance(outcome, ExceptionInfo):
             # The threads and solo pools report `SystemExit` in this way.
             return self.on_failure(outcome)
+        self._lease.reported = isinstance(outcome, _Reported)
         # The pool also reports a task's exception here, and Celery passes it on to `on_failure`.
         try:
             self._on_success(outcome, **options)
