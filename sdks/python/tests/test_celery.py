@@ -86,6 +86,30 @@ def test_failure_is_a_dead_job_and_calls_the_error_callback(site, tmp_path):
     assert site.handle(result).redrive().wait(TIMEOUT).error.type == "Declined"
 
 
+def test_task_that_is_sent_again_does_not_have_its_earlier_outcome(site, tmp_path):
+    id = str(uuid.uuid4())
+    with pytest.raises(celery_app.Declined):
+        site.decline.apply_async(task_id=id).get(**WAIT)
+    waiting = site.add.apply_async((1, 2), task_id=id, countdown=3_600)
+    assert waiting.state == "PENDING"
+    waiting.revoke()
+    assert waiting.state == "REVOKED"
+    revoked = site.jobs(waiting)[-1].id
+
+    def is_revocation_recorded():
+        jobs = site.client.list_jobs(kind="celery.outcome.celery")
+        return any(job.metadata["job"] == revoked and job.finished for job in jobs)
+
+    for directory in (tmp_path / "after failure", tmp_path / "after success"):
+        directory.mkdir()
+        result = site.block.apply_async((str(directory),), task_id=id)
+        [pid] = eventually(lambda directory=directory: started(directory))
+        eventually(is_revocation_recorded)
+        assert result.state == "PROGRESS"
+        (directory / "release").touch()
+        assert result.get(**WAIT) == pid
+
+
 def test_retries(site):
     recovers, exhausted = site.flaky.delay(2), site.flaky.delay(3)
     assert recovers.get(**WAIT) == 2

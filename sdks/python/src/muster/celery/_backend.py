@@ -134,7 +134,7 @@ class Backend(BaseBackend):
             if has_lost_lease(self._connection):
                 log.warning("The running task lost its lease, so the state %s of task %s is discarded", state, task_id)
             else:
-                self._write(task_id, state, data)
+                self._write(task_id, state, data, getattr(request, _records.AS_OF, None))
         except MusterError as error:
             in_worker = current_request() or (is_handling_task() and state != states.SUCCESS)
             if not (is_backlog_full(error) and in_worker):
@@ -160,9 +160,10 @@ class Backend(BaseBackend):
         attempt["reported"] = True
         return True
 
-    def _write(self, key: str, state: str, data: bytes = b"") -> None:
+    def _write(self, key: str, state: str, data: bytes = b"", as_of: int | None = None) -> None:
         content_type = None if _internals.compresses_results(self) else self.content_type
-        record = _records.new_record(str(key), data, content_type, state=check.truncate(str(state), 128))
+        metadata = {"state": check.truncate(str(state), 128), **({_records.AS_OF: str(as_of)} if as_of else {})}
+        record = _records.new_record(str(key), data, content_type, **metadata)
         _records.write(self._config, record, essential=state in states.READY_STATES)
 
     def _get_task_meta_for(self, task_id: str) -> dict[str, Any]:

@@ -31,7 +31,7 @@ from ._config import Config
 from ._leases import Fetcher, Lease
 from ._outages import log, outlast_outage
 from ._outcomes import PROCESS_ERRORS
-from ._records import AGE_SECONDS_MAX, PAGE_SIZE, RECORD, Feed
+from ._records import AGE_SECONDS_MAX, AS_OF, PAGE_SIZE, RECORD, Feed
 from ._results import backend_of, error_of, record_failure
 
 _STATES = (pb.JOB_STATE_DEAD, pb.JOB_STATE_CANCELLED, pb.JOB_STATE_EXPIRED)
@@ -140,6 +140,7 @@ def run_outcome_job(config: Config, worker: Any, channel: Any, lease: Lease) -> 
         if job._message.redriven_as or _is_recorded(job):
             return
         request = _request_of(job, channel, worker.app.conf.accept_content)
+        setattr(request, AS_OF, job._message.ended_at.ToNanoseconds())
         backend = backend_of(worker.app, request.task)
         # The worker may have been lost after it stored the task's result.
         if isinstance(backend, DisabledBackend) or backend.get_state(request.id) != states.SUCCESS:

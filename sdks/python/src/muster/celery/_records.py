@@ -22,6 +22,8 @@ from ._outages import is_outage, outlast_outage
 
 #: The kind and the queue of records.
 RECORD = "celery.state"
+#: When the job finished whose outcome a record describes, in nanoseconds. It is absent unless the record is late.
+AS_OF = "muster_as_of"
 PAGE_SIZE = 1_000
 #: A feed skips older jobs. This is less than the 24 hours for which the cluster reserves an idempotency key.
 AGE_SECONDS_MAX = 23 * 3_600

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import functools
 import itertools
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
@@ -20,7 +19,7 @@ from .._ops import run
 from .._proto import jobs_pb2 as pb
 from ._message import VERSION
 from ._outages import outlast_outage
-from ._records import RECORD
+from ._records import AS_OF, RECORD
 from ._results import error_of, state_of
 
 M = TypeVar("M", bound=Message)
@@ -71,12 +70,23 @@ class TaskStates:
         return self._decode(data) if data else None
 
     def current(self, task_id: str) -> dict[str, Any]:
-        # An unsuccessful job does not decide the state while another job of the task, such as its redrive, is live.
-        has_live_job = functools.cache(lambda: any(job.kind != RECORD for job in self.latest(task_id, LIVE)))
-        for job in _sources(self.latest(task_id), has_live_job):
-            if meta := self._meta(task_id, job):
-                return meta
-        return {"status": states.PENDING, "result": None}
+        """Returns the task's state. A task id can be sent again, which supersedes the earlier outcome."""
+        metas: dict[str, dict[str, Any] | None] = {}
+
+        def source_among(jobs: list[JobInfo]) -> JobInfo | None:
+            for job in _sources(jobs):
+                if job.id not in metas:
+                    metas[job.id] = self._meta(task_id, job)
+                if metas[job.id]:
+                    return job
+            return None
+
+        finished = self.latest(task_id)
+        source = source_among(finished)
+        if source and _may_be_superseded(source, finished):
+            # One list has both the live and the finished jobs, so a job cannot finish unnoticed in between.
+            source = source_among(self.latest(task_id, []))
+        return (source and metas[source.id]) or {"status": states.PENDING, "result": None}
 
     def _meta(self, task_id: str, job: JobInfo) -> dict[str, Any] | None:
         # Retention can delete the job between two calls.
@@ -88,17 +98,43 @@ class TaskStates:
         return None
 
 
-def _sources(jobs: list[JobInfo], has_live_job: Callable[[], bool]) -> Iterator[JobInfo]:
+def _sources(jobs: list[JobInfo]) -> Iterator[JobInfo]:
     """Yields the possible sources of a task's state: final states from newest to oldest, then the latest record."""
-    records = [job for job in jobs if job.kind == RECORD]
-    final = [record for record in records if record.metadata.get("state") in states.READY_STATES]
-    for job in jobs:
+    live = [job for job in jobs if not job.finished and job.kind != RECORD]
+    sent_at = max(map(_enqueued, live), default=-1)
+    finished = [job for job in jobs if job.finished and not _is_outdated(job, jobs)]
+    final = [job for job in finished if job.kind == RECORD and _is_final(job)]
+    for job in finished:
         if job in final or job.state == "succeeded":
+            if _ended(job) > sent_at:
+                yield job
+        # A record of this job's failure has the original exception.
+        elif job.kind != RECORD and not live and not (final and _enqueued(final[0]) >= _enqueued(job)):
             yield job
-        elif job.kind != RECORD and not has_live_job():
-            # A record of this job's failure has the original exception.
-            yield final[0] if final and _enqueued(final[0]) >= _enqueued(job) else job
-    yield from records[:1]
+    latest = next((job for job in finished if job.kind == RECORD), None)
+    if latest and not _is_final(latest):
+        yield latest
+
+
+def _is_outdated(record: JobInfo, jobs: list[JobInfo]) -> bool:
+    """A worker records the outcomes that the cluster decides with a delay, during which the task can be sent again."""
+    as_of = record.metadata.get(AS_OF)
+    return as_of is not None and any(job.kind != RECORD and _enqueued(job) > int(as_of) for job in jobs)
+
+
+def _is_final(job: JobInfo) -> bool:
+    return job.kind != RECORD or job.metadata.get("state") in states.READY_STATES
+
+
+def _may_be_superseded(source: JobInfo, jobs: list[JobInfo]) -> bool:
+    """A search for live jobs is too expensive for every success, so it needs a later state, such as `STARTED`."""
+    if source.state == "succeeded" or (source.kind == RECORD and source.metadata.get("state") == states.SUCCESS):
+        return not all(map(_is_final, jobs[: jobs.index(source)]))
+    return _is_final(source)
+
+
+def _ended(job: JobInfo) -> int:
+    return job._message.ended_at.ToNanoseconds()
 
 
 def _enqueued(job: JobInfo) -> int:
