@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import pickle
 import shutil
 import signal
 import socket
@@ -84,6 +85,14 @@ def test_failure_is_a_dead_job_and_calls_the_error_callback(site, tmp_path):
     assert raised.value.args == site.app.AsyncResult(result.id).result.args == ("card declined", 402)
     eventually((tmp_path / "called").exists)
     assert site.handle(result).redrive().wait(TIMEOUT).error.type == "Declined"
+
+
+def test_exception_of_a_dead_job_can_be_pickled(site):
+    # The worker rejects this serializer and stores no state, so the exception is derived from the job.
+    error = site.add.apply_async((1, 2), serializer="pickle").get(propagate=False, **WAIT)
+    command = [sys.executable, "-c", "import pickle, sys; print(repr(pickle.load(sys.stdin.buffer)))"]
+    output = subprocess.check_output(command, input=pickle.dumps(error), env=environment(), timeout=TIMEOUT)
+    assert output.decode().strip() == repr(error) and output.startswith(b"ContentDisallowed(")
 
 
 def test_task_that_is_sent_again_does_not_have_its_earlier_outcome(site, tmp_path):

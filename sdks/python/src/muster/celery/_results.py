@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 from celery import signals, states
 from celery.exceptions import TaskRevokedError, WorkerLostError
-from celery.utils.serialization import create_exception_cls
 
 from .._info import JobInfo
+from . import _job_errors
 
 
 def error_of(job: JobInfo) -> Exception:
@@ -16,7 +17,8 @@ def error_of(job: JobInfo) -> Exception:
     error: Exception = TaskRevokedError(job.state)
     if job.state == "dead" and job.error:
         crashed = job.error.type in ("crashed", "WorkerLostError")
-        error = (WorkerLostError if crashed else create_exception_cls(job.error.type, __package__))(job.error.message)
+        name = re.sub(r"\W", "_", job.error.type).lstrip("_") or "Error"
+        error = (WorkerLostError if crashed else getattr(_job_errors, name))(job.error.message)
     return error
 
 

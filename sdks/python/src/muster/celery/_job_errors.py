@@ -1,0 +1,12 @@
+"""An exception class for each error type of a dead job.
+
+Pickle and Celery's result backends look up a class by its module and name, possibly in another process, so this module
+creates its attributes on demand.
+"""
+
+
+def __getattr__(name: str) -> type[Exception]:
+    if name.startswith("__"):
+        raise AttributeError(name)
+    cls: type[Exception] = globals().setdefault(name, type(name, (Exception,), {"__module__": __name__}))
+    return cls
