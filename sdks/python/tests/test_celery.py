@@ -354,6 +354,12 @@ def test_unusable_messages_are_dead_and_other_jobs_are_left_alone(site):
     assert other.get().state == "available"
 
 
+@pytest.mark.parametrize("key", ["worker.hired", "task.created"])
+def test_other_messages_are_not_mistaken_for_events(site, key):
+    with site.app.connection_for_write() as connection, pytest.raises(Unsupported, match="messages other than tasks"):
+        connection.Producer().publish({"name": "Ada"}, exchange="staff", routing_key=key)
+
+
 def test_unsupported_features_and_bad_settings_raise(site):
     with pytest.raises(Unsupported, match="remote control command 'active'; only ping and revoke"):
         site.app.control.inspect().active()

@@ -41,11 +41,13 @@ class Channel(virtual.Channel):
             publish(self, self._config, message, self._route(exchange, routing_key))
         elif exchange.endswith(".pidbox"):
             self._control(message, exchange)
-        elif exchange and routing_key.startswith("task."):
-            warnings.warn("Muster discards Celery's task events; use its dashboard and metrics", stacklevel=1)
+        elif any(exchange == app.conf.event_exchange for app in self.connection.apps):
+            # Every worker sends events about itself, even if the application has not asked for any.
+            if not routing_key.startswith("worker."):
+                warnings.warn("Muster discards Celery's task events; use its dashboard and metrics", stacklevel=1)
         elif message["properties"].keys() >= {"correlation_id", "reply_to"}:
             raise Unsupported("task_protocol 1; remove that setting to use task_protocol 2")
-        elif not (exchange and routing_key.startswith("worker.")):
+        else:
             raise Unsupported("messages other than tasks, such as the replies of rpc://")
 
     def _route(self, exchange: str, routing_key: str) -> list[str]:
