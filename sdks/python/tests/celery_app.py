@@ -24,6 +24,7 @@ def create_app(options, backend=BACKEND, **settings):
         broker_transport_options=options,
         result_chord_retry_interval=0.2,
         worker_lost_wait=1,
+        worker_direct=True,
         task_queues=[Queue("celery"), Queue("mail", Exchange("topics", type="topic"), routing_key="mail.#")],
         **settings,
     )

@@ -20,6 +20,7 @@ from celery import chord, group
 from celery.exceptions import ChordError, TaskRevokedError
 from celery.result import GroupResult
 from celery.utils.functional import regen
+from celery.utils.nodenames import worker_direct
 from kombu.exceptions import OperationalError
 
 import celery_app
@@ -202,6 +203,14 @@ def test_topic_routing_and_purge(site):
     with site.app.connection_for_write() as connection:
         assert connection.default_channel.queue_purge("unserved") == 1
     assert waiting.state == "REVOKED"
+
+
+def test_worker_direct(site):
+    node = f"celery@{socket.gethostname()}"
+    for route in ({"queue": worker_direct(node)}, {"exchange": "C.dq2", "routing_key": node}):
+        result = site.flaky.apply_async((1,), **route)
+        assert result.get(**WAIT) == 1
+        assert {job.queue for job in site.jobs(result)} == {f"celery-at-{socket.gethostname()}.dq2"}
 
 
 def test_topic_routing_from_a_thread_without_a_current_app(site):

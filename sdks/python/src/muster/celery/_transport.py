@@ -8,12 +8,14 @@ from functools import cached_property
 from typing import Any
 
 from celery import Celery, current_app
+from celery.utils.nodenames import WORKER_DIRECT_EXCHANGE, worker_direct
 from kombu import serialization
 from kombu.transport import virtual
 
 from .. import __version__
 from .. import _values as check
 from .._errors import InvalidArgument
+from .._frameworks import kind_of
 from .._ops import run
 from .._proto import jobs_pb2 as pb
 from . import _internals, _ping, _url
@@ -51,6 +53,8 @@ class Channel(virtual.Channel):
             raise Unsupported("messages other than tasks, such as the replies of rpc://")
 
     def _route(self, exchange: str, routing_key: str) -> list[str]:
+        if exchange == WORKER_DIRECT_EXCHANGE.name:
+            return [_queue_name(worker_direct(routing_key).name)]
         if exchange:
             # The cluster does not store bindings, so the producer must know all of them.
             for queue in [queue for app in self.connection.apps for queue in list(app.amqp.queues.values())]:
@@ -60,7 +64,7 @@ class Channel(virtual.Channel):
         queues = _internals.bound_queues(self, exchange, routing_key)
         if not queues:
             raise InvalidArgument("routing_key", f"task_queues binds no queue to {routing_key!r} on {exchange!r}")
-        return queues
+        return [_queue_name(queue) for queue in queues]
 
     def _control(self, message: dict[str, Any], exchange: str) -> None:
         content_type = message["content-type"]
@@ -86,7 +90,7 @@ class Channel(virtual.Channel):
             self._pings.pop(queue, None)
             return 0
         waiting = [pb.JOB_STATE_SCHEDULED, pb.JOB_STATE_AVAILABLE, pb.JOB_STATE_RETRYING]
-        return self._cancel(pb.JobFilter(queue=check.name("queue", queue), states=waiting))
+        return self._cancel(pb.JobFilter(queue=check.name("queue", _queue_name(queue)), states=waiting))
 
     def _cancel(self, jobs: pb.JobFilter) -> int:
         connection = self._config.client._connection
@@ -113,9 +117,9 @@ class Channel(virtual.Channel):
         elif worker and not worker.hub:
             raise Unsupported("the gevent and eventlet pools; use --pool prefork, threads or solo")
         elif worker:
-            self._queues[consumer_tag] = check.name("queue", queue)
+            self._queues[consumer_tag] = name = check.name("queue", _queue_name(queue))
             self._consumer = self._consumer or Consumer(self, self._config, worker, self._queues.values())
-            self._consumer.receivers[queue] = callback
+            self._consumer.receivers[name] = callback
         elif not self.connection.in_worker:
             raise Unsupported("event monitors such as Flower, rpc:// or other kombu consumers")
         super().basic_consume(queue, no_ack, callback, consumer_tag, **options)
@@ -139,6 +143,12 @@ class Channel(virtual.Channel):
         consumer, self._consumer = self._consumer, None
         if consumer:
             consumer.fetcher.close()
+
+
+def _queue_name(name: str) -> str:
+    """Converts the name of a `worker_direct` queue, which Celery derives from a node name such as `celery@host`."""
+    is_direct = "@" in name and name.endswith(worker_direct("").name)
+    return kind_of(name.replace("@", "-at-")) if is_direct else name
 
 
 class Transport(virtual.Transport):
