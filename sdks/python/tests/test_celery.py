@@ -291,6 +291,20 @@ def test_get_returns_when_the_job_finishes_and_not_at_the_next_interval(site, tm
     assert time.monotonic() - started_at < TIMEOUT
 
 
+@pytest.mark.parametrize("grouped", [False, True])
+def test_on_message_receives_each_state(site, tmp_path, grouped):
+    messages = []
+
+    def on_message(meta):
+        messages.append((meta["status"], meta["result"]))
+        (tmp_path / "release").touch()
+
+    task = site.block.s(str(tmp_path))
+    value = (group([task]) if grouped else task).delay().get(on_message=on_message, **WAIT)
+    [pid] = started(tmp_path)
+    assert (messages, value) == ([("PROGRESS", {"done": 1}), ("SUCCESS", pid)], [pid] if grouped else pid)
+
+
 def test_get_does_not_poll_a_live_job(site, monkeypatch):
     result = site.add.apply_async((1, 2), countdown=3_600)
     reads, read = [], result.backend._get_task_meta_for

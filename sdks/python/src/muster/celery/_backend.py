@@ -78,6 +78,36 @@ class Backend(BaseBackend):
     def fallback_chord_unlock(self, header_result: Any, body: Any, *arguments: Any, **options: Any) -> None:
         super().fallback_chord_unlock(header_result, routed_like_first_task(self.app, body), *arguments, **options)
 
+    def wait_for_pending(
+        self,
+        result: Any,
+        timeout: float | None = None,
+        interval: float = 0.5,
+        no_ack: bool = True,
+        on_message: Callable[[Any], None] | None = None,
+        on_interval: Callable[[], None] | None = None,
+        callback: Callable[[str, Any], None] | None = None,
+        propagate: bool = True,
+    ) -> Any:
+        if on_message is None:
+            return super().wait_for_pending(result, timeout, interval, no_ack, None, on_interval, callback, propagate)
+        seen: set[str] = set()
+
+        def pass_states() -> None:
+            for meta in self.task_states.unseen(result.id, seen):
+                on_message(self.meta_from_decoded(meta))
+
+        def on_pause() -> None:
+            pass_states()
+            if on_interval:
+                on_interval()
+
+        meta = self.wait_for(result.id, timeout, interval, no_ack, on_pause)
+        pass_states()
+        on_message(dict(meta))
+        _internals.cache_if_ready(result, meta)
+        return result.maybe_throw(propagate=propagate, callback=callback)
+
     def wait_for(
         self,
         task_id: str,

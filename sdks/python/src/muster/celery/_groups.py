@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import math
+import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -19,6 +21,7 @@ from . import _internals
 
 _THREADS = 8
 _BATCH_MAX = 256
+_WAIT_SECONDS_MIN = 0.001
 
 
 def install(app: Any) -> None:
@@ -41,6 +44,12 @@ def _join(
     *arguments: Any,
     **options: Any,
 ) -> list[Any]:
+    if on_message := options.pop("on_message", None):
+        # Celery's own join rejects this option, and afterwards finds every result in its cache.
+        until = time.monotonic() + _internals.wait_limit(timeout)
+        for member in self.results:
+            left = None if math.isinf(until) else max(until - time.monotonic(), _WAIT_SECONDS_MIN)
+            member.get(timeout=left, propagate=propagate, interval=interval, on_message=on_message, **options)
     values: list[Any] = []
     members = _read_ahead(self.results)
 

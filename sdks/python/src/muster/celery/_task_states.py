@@ -88,6 +88,14 @@ class TaskStates:
             source = source_among(self.latest(task_id, []))
         return (source and metas[source.id]) or {"status": states.PENDING, "result": None}
 
+    def unseen(self, task_id: str, seen: set[str]) -> Iterator[dict[str, Any]]:
+        """Yields the latest states that are not final and not in `seen`, oldest first, and adds them to it."""
+        for job in reversed(self.latest(task_id)):
+            if not _is_final(job) and job.id not in seen:
+                seen.add(job.id)
+                if meta := self._meta(task_id, job):
+                    yield meta
+
     def _meta(self, task_id: str, job: JobInfo) -> dict[str, Any] | None:
         # Retention can delete the job between two calls.
         with contextlib.suppress(NotFound):
