@@ -200,9 +200,10 @@ def test_topic_routing_and_purge(site):
     assert result.get(**WAIT) == 3
     assert site.jobs(result)[0].queue == "mail"
     waiting = site.add.apply_async((1, 2), queue="unserved")
+    ported = site.client.enqueue(muster.NewJob("celery_app.add", {}, queue="unserved"))
     with site.app.connection_for_write() as connection:
         assert connection.default_channel.queue_purge("unserved") == 1
-    assert waiting.state == "REVOKED"
+    assert (waiting.state, ported.get().state) == ("REVOKED", "available")
 
 
 def test_worker_direct(site):

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import cached_property
 from typing import Any
 
 from celery import Celery, current_app
 from celery.utils.nodenames import WORKER_DIRECT_EXCHANGE, worker_direct
+from google.protobuf.message import Message
 from kombu import serialization
 from kombu.transport import virtual
 
@@ -22,8 +23,10 @@ from . import _internals, _ping, _url
 from ._config import broker_config, own_options
 from ._consumer import Consumer
 from ._errors import Unsupported, broker_errors
+from ._message import VERSION
 from ._outages import outlast_outage
 from ._publisher import publish
+from ._records import PAGE_SIZE
 
 
 class Channel(virtual.Channel):
@@ -82,7 +85,8 @@ class Channel(virtual.Channel):
         ids = command["arguments"]["task_id"]
         for task_id in ids if isinstance(ids, list) else [ids]:
             # An empty id would match every job.
-            self._cancel(pb.JobFilter(correlation_id=check.text("task_id", task_id, 1_000, 1)))
+            jobs = pb.JobFilter(correlation_id=check.text("task_id", task_id, 1_000, 1))
+            list(self._pages(pb.CancelJobsRequest(filter=jobs), pb.CancelJobsResponse))
 
     def _purge(self, queue: str) -> int:
         if queue.endswith(".pidbox"):
@@ -90,18 +94,25 @@ class Channel(virtual.Channel):
             self._pings.pop(queue, None)
             return 0
         waiting = [pb.JOB_STATE_SCHEDULED, pb.JOB_STATE_AVAILABLE, pb.JOB_STATE_RETRYING]
-        return self._cancel(pb.JobFilter(queue=check.name("queue", _queue_name(queue)), states=waiting))
+        request = pb.ListJobsRequest(queue=check.name("queue", _queue_name(queue)), states=waiting, page_size=PAGE_SIZE)
+        count = 0
+        # A filter cannot select the schema version, which distinguishes Celery's tasks from the queue's other jobs.
+        for page in self._pages(request, pb.ListJobsResponse):
+            if ids := [job.id for job in page.jobs if job.schema_version == VERSION]:
+                count += self._call(pb.CancelJobsRequest(ids=ids), pb.CancelJobsResponse).cancelled
+        return count
 
-    def _cancel(self, jobs: pb.JobFilter) -> int:
-        connection = self._config.client._connection
-        request, count = pb.CancelJobsRequest(filter=jobs), 0
+    def _pages(self, request: pb.ListJobsRequest | pb.CancelJobsRequest, response: Any) -> Iterator[Any]:
         while True:
-            with broker_errors():
-                response = outlast_outage(connection, lambda: run(connection.call(request, pb.CancelJobsResponse)))
-            count += response.cancelled
-            request.page_token = response.next_page_token
+            yield (page := self._call(request, response))
+            request.page_token = page.next_page_token
             if not request.page_token:
-                return count
+                return
+
+    def _call(self, request: Message, response: Any) -> Any:
+        connection = self._config.client._connection
+        with broker_errors():
+            return outlast_outage(connection, lambda: run(connection.call(request, response)))
 
     def _get(self, queue: str, timeout: float | None = None) -> dict[str, Any]:
         if queue not in self._pings:
