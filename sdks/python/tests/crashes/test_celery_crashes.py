@@ -1,12 +1,13 @@
 """A task that kills its pool process or its worker does not harm other tasks."""
 
+import os
 import signal
 import uuid
 
 import pytest
 from celery.exceptions import WorkerLostError
 
-from celery_site import PATIENT, WAIT, Site, outcomes, runs
+from celery_site import PATIENT, WAIT, Site, outcomes, runs, started
 from muster_harness import TIMEOUT, eventually
 
 
@@ -96,6 +97,17 @@ def test_cold_shutdown_is_not_a_crash(site, tmp_path):
     with site.worker("--concurrency=1", lease=30) as worker:
         eventually(lambda: runs(tmp_path / "runs"))
         worker.stop(signal.SIGQUIT)
+    assert set(outcomes(handle)) == {"handed_back"}
+
+
+def test_stop_signal_to_every_process_is_not_a_crash(site, tmp_path):
+    handle = site.handle(site.block.delay(str(tmp_path)))
+    with site.worker("--concurrency=1", lease=30) as worker:
+        [pid] = eventually(lambda: started(tmp_path))
+        # By default, systemd signals the main process and then all others.
+        worker.terminate()
+        os.kill(pid, signal.SIGTERM)
+        worker.wait()
     assert set(outcomes(handle)) == {"handed_back"}
 
 

@@ -184,8 +184,9 @@ class _Tracker:
         # `retry()` wraps the transport's `Reject` in another one.
         while isinstance(reason, Reject) and not reason.requeue:
             reason = reason.reason
-        terminated = state.should_terminate is not None or _internals.is_cancelled(self._request)
-        if isinstance(reason, LeaseLost) or (process_lost and terminated):
+        # A process manager can send its stop signal to the pool's processes too.
+        stopping = state.should_stop is not None or state.should_terminate is not None
+        if isinstance(reason, LeaseLost) or (process_lost and (stopping or _internals.is_cancelled(self._request))):
             lease.hand_back()
         elif process_lost and can_retry:
             log.error("Task %s lost its process and will run again: %s", name, error)
