@@ -11,6 +11,7 @@ from muster_harness import TIMEOUT
 
 WAIT = {"timeout": TIMEOUT, "interval": 0.02}
 PATIENT = {"timeout": TIMEOUT, "attempt_timeout": TIMEOUT, "lease": "10m"}
+OLD_QUOTAS = "--include=celery_old_quotas"
 
 
 class Site:

@@ -7,7 +7,7 @@ import uuid
 import pytest
 from celery import chord, group
 
-from celery_site import PATIENT, WAIT, Site, outcomes, runs
+from celery_site import OLD_QUOTAS, PATIENT, WAIT, Site, outcomes, runs
 from muster_harness import TIMEOUT, eventually
 
 IMPATIENT = {"timeout": 1, "attempt_timeout": 1}
@@ -213,6 +213,19 @@ def test_task_waits_for_the_enqueue_rate(cluster, site, tmp_path):
     assert runs(tmp_path / "runs") == ["return"]
 
 
+def test_workflows_finish_while_the_quota_is_full(cluster, site, tmp_path):
+    chained = (step(site, "first") | step(site, "second")).delay()
+    summed, large = chord([site.add.s(1, 2)], site.total.s())(), site.text.delay(100_000)
+    retried = site.flaky.delay(1)
+    # This job keeps the quota full.
+    site.add.apply_async((1, 2), queue="unserved")
+    cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "1")
+    with site.worker("--concurrency=1", **IMPATIENT):
+        chained.get(**WAIT)
+        assert (summed.get(**WAIT), len(large.get(**WAIT)), retried.get(**WAIT)) == (3, 100_000, 1)
+    assert runs(tmp_path / "steps") == ["first", "second"]
+
+
 @pytest.mark.parametrize("pool", ["prefork", "threads"])
 def test_full_quota_neither_fails_tasks_nor_blocks_the_only_slot(cluster, site, tmp_path, pool):
     (tmp_path / "release").touch()
@@ -221,7 +234,7 @@ def test_full_quota_neither_fails_tasks_nor_blocks_the_only_slot(cluster, site, 
     # This job keeps the quota full.
     site.add.apply_async((1, 2), queue="unserved")
     cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "1")
-    with site.worker("--concurrency=1", "--pool", pool, **IMPATIENT):
+    with site.worker("--concurrency=1", "--pool", pool, OLD_QUOTAS, **IMPATIENT):
         assert site.handle(progress).wait(TIMEOUT).state == "succeeded"
         for handle in (site.handle(chained.parent), site.handle(large)):
             errors = eventually(lambda handle=handle: [each.error for each in handle.get().history if each.error])
@@ -235,8 +248,8 @@ def test_full_quota_neither_fails_tasks_nor_blocks_the_only_slot(cluster, site, 
 def test_chord_waits_for_a_full_quota(cluster, site):
     result = chord([site.add.s(1, 2)], site.total.s())()
     cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "1")
-    with site.worker(**IMPATIENT) as worker:
-        eventually(lambda: worker.log().count("QUOTA_EXCEEDED") > CELERY_TRIES)
+    with site.worker(OLD_QUOTAS, **IMPATIENT) as worker:
+        eventually(lambda: worker.log().count("slot is blocked") > CELERY_TRIES)
         cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "none")
         assert result.get(**WAIT) == 3
 
@@ -245,7 +258,7 @@ def test_error_callback_waits_for_a_full_quota(cluster, site, tmp_path):
     result = site.decline.apply_async(link_error=site.note_failure.s())
     handle = site.handle(result)
     cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "1")
-    with site.worker(**IMPATIENT) as worker:
+    with site.worker(OLD_QUOTAS, **IMPATIENT) as worker:
         eventually(lambda: "slot is blocked" in worker.log() or handle.get().finished)
         cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "none")
         wait_until_idle(site)

@@ -7,7 +7,7 @@ import pytest
 from kombu.exceptions import OperationalError
 
 import celery_app
-from celery_site import PATIENT, WAIT, Site, runs
+from celery_site import OLD_QUOTAS, PATIENT, WAIT, Site, runs
 from muster_harness import TIMEOUT, Cluster, eventually
 
 IMPATIENT = {"timeout": 2, "attempt_timeout": 1, "lease": 30}
@@ -93,7 +93,7 @@ def test_retry_that_exceeds_the_quota_is_not_dropped(cluster, tmp_path):
     (tmp_path / "release").touch()
     result = site.on_release.apply_async((str(tmp_path), "retry"), ignore_result=True)
     handle = site.handle(result)
-    with site.worker("--concurrency=1", **IMPATIENT) as worker:
+    with site.worker("--concurrency=1", OLD_QUOTAS, **IMPATIENT) as worker:
         eventually(lambda: "cannot send its retry" in worker.log() or handle.get().finished)
         cluster.cli("tenant", "set", "full", "--jobs-max", "100")
         assert handle.wait(TIMEOUT).state == "succeeded"

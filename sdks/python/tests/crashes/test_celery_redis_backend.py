@@ -6,7 +6,7 @@ import pytest
 from celery import chord
 from celery.exceptions import ChordError, WorkerLostError
 
-from celery_site import PATIENT, Site, runs
+from celery_site import OLD_QUOTAS, PATIENT, Site, runs
 from muster_harness import TIMEOUT, Process, eventually, free_port
 
 
@@ -65,7 +65,7 @@ def test_body_is_sent_once_if_its_sender_is_terminated(cluster, site, tmp_path):
     body = site.note_result.s(path=str(tmp_path / "body"))
     joined = chord([site.retry_second_run.s(str(tmp_path / "runs")).set(time_limit=3)], body)()
     cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "1")
-    with site.worker(timeout=2, attempt_timeout=1) as worker:
+    with site.worker(OLD_QUOTAS, timeout=2, attempt_timeout=1) as worker:
         worker.wait_for_log("time limit")
         cluster.cli("tenant", "set", site.options["tenant"], "--jobs-max", "none")
         assert final_state(joined) == "SUCCESS"

@@ -1,7 +1,7 @@
-"""Lets a task finish while its tenant's backlog is full.
+"""Lets a task finish while its tenant's backlog, memory or quota is full.
 
 A task sends its next step and stores a large result before its own job finishes, so a backlog of such tasks could never
-drain. The cluster admits a running job's children beyond the tenant's share, so these jobs become detached children.
+drain. The cluster admits a running job's children beyond these limits, so these jobs become detached children.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from .._ops import run
 from .._options import NewJob
 from .._proto import jobs_pb2, workers_pb2
 from ._attempts import attempt_of, current_request
-from ._outages import LIMITS, is_handling_task, log, outlast_outage
+from ._outages import LIMITS, is_backlog_full, is_handling_task, log, outlast_outage
 
 _FULL = "BACKLOG_FULL"
 # With this position, the response contains only the requested steps.
@@ -27,7 +27,7 @@ _LAST = 2**32 - 1
 def enqueue(connection: Connection, jobs: Sequence[NewJob[Any]], essential: bool) -> list[str]:
     """Enqueues jobs atomically for the running task, and returns their ids.
 
-    If the backlog is full, jobs that are `essential` for the task become its children, and others fail immediately.
+    At a limit, jobs that are `essential` for the task become its children. Others fail at once in a full backlog.
     """
     attempt = attempt_of(current_request())
     specs = [connection.prepare(job) for job in jobs]
@@ -35,20 +35,28 @@ def enqueue(connection: Connection, jobs: Sequence[NewJob[Any]], essential: bool
     earlier = [attempt["children"].get(spec.idempotency_key) for spec in specs] if attempt else []
     if earlier and all(earlier):
         return earlier
-    # A worker that waits for space would only slow down the tasks that free it.
-    final = (_FULL,) if attempt or is_handling_task() else ()
+
+    def send(final: tuple[str, ...]) -> list[str]:
+        return [job.id for job in run(_producer.enqueue_atomically(connection, specs, final))]
+
     with _tracing.send(specs):
+        if not (attempt and essential):
+            # A worker that waits for space would only slow down the tasks that free it.
+            return send((_FULL,) if attempt or is_handling_task() else ())
         try:
-            enqueued = run(_producer.enqueue_atomically(connection, specs, final))
-            return [job.id for job in enqueued]
+            return send(LIMITS)
         except NotDone as error:
-            if not (attempt and essential and error.reason == _FULL):
+            if error.reason not in LIMITS:
                 raise
-            try:
-                return outlast_outage(connection, lambda: _start_children(connection, attempt, specs))
-            except NotDone as cause:
-                log.warning("The backlog is full, and job %s cannot start a child instead: %s", attempt["id"], cause)
-                raise error from None
+            if error.reason == _FULL or is_backlog_full(error):
+                try:
+                    return outlast_outage(connection, lambda: _start_children(connection, attempt, specs))
+                except NotDone as cause:
+                    log.warning("A limit is reached, and job %s cannot start a child instead: %s", attempt["id"], cause)
+            if error.reason == _FULL:
+                raise
+        # The enqueue rate ends by itself, and other jobs may free a quota that rejects children, as those of 0.4 do.
+        return send((_FULL,))
 
 
 def _start_children(connection: Connection, attempt: dict[str, Any], specs: Sequence[jobs_pb2.JobSpec]) -> list[str]:
