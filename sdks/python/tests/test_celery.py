@@ -171,6 +171,23 @@ def test_chord_finishes_although_its_header_ignores_results(site):
         assert isinstance(joined.get(propagate=False, **WAIT), ChordError)
 
 
+def test_chord_fails_if_a_result_of_its_header_is_deleted(cluster, site, tmp_path):
+    joined = chord([site.on_release.s(str(tmp_path), "slow"), site.add.s(1, 2)], site.total.s())(interval=0.01)
+    fast = site.handle(joined.parent.results[1])
+    fast.wait(TIMEOUT)
+
+    def polls():
+        return len(site.client.list_jobs(kind="celery.chord_unlock", limit=10_000))
+
+    # One poll in eight checks the header.
+    enough = polls() + 10
+    eventually(lambda: polls() >= enough)
+    cluster.cli("job", "delete", fast.id, "--tenant", "celery")
+    (tmp_path / "release").touch()
+    with pytest.raises(ChordError, match="was deleted before its chord finished"):
+        site.app.AsyncResult(joined.id).get(**WAIT)
+
+
 def test_chord_polls_in_the_queue_of_the_first_task_of_its_body(cluster):
     cluster.cli("tenant", "create", "routed")
     site = Site(cluster.directory, address=cluster.address, tenant="routed")

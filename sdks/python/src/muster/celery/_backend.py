@@ -22,7 +22,7 @@ from .. import _values as check
 from .._errors import ClusterError, MusterError
 from .._ops import run
 from .._proto import workers_pb2
-from . import _groups, _internals, _records
+from . import _deleted_results, _groups, _internals, _records  # noqa: F401 (the first connects to Celery's signals)
 from ._attempts import attempt_of, current_request, has_lost_lease
 from ._chord_polls import routed_like_first_task, storing_for_chord
 from ._config import backend_config
