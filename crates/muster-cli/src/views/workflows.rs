@@ -90,7 +90,7 @@ fn graph(members: &[MemberJob]) -> String {
     stack.reverse();
     let mut lines = Vec::with_capacity(members.len());
     while let Some((at, lead, indent, level)) = stack.pop() {
-        lines.push((format!("{lead}{}", name(&members[at])), at));
+        lines.push((format!("{lead}{}", name(&members[at].name)), at));
         let children = &below[at];
         for (number, child) in children.iter().enumerate().rev() {
             let (branch, rest) = if number + 1 == children.len() {
@@ -135,16 +135,17 @@ fn graph(members: &[MemberJob]) -> String {
     text
 }
 
-fn name(job: &MemberJob) -> &str {
-    if job.name.is_empty() { "?" } else { &job.name }
+/// A job that is no longer retained has no name.
+fn name(name: &str) -> &str {
+    if name.is_empty() { "?" } else { name }
 }
 
 /// Describes a workflow job's dependency on `parent`, unless its position in the drawn tree already shows it. `above`
 /// is the parent under which the job is drawn.
 fn condition(parent: &muster_client::ParentJob, above: Option<&str>) -> Option<String> {
-    let name = &parent.name;
+    let name = name(&parent.name);
     match parent.need {
-        Need::Succeeded if above == Some(name.as_str()) => None,
+        Need::Succeeded if above == Some(parent.name.as_str()) => None,
         Need::Succeeded => Some(format!("after {name}")),
         Need::Ended => Some(format!("after {name} with any outcome")),
         Need::Failed => Some(format!("if {name} fails")),
