@@ -207,6 +207,17 @@ async fn results_that_exceed_the_memory_reach_their_dependants() {
             .then_some(())
     })
     .await;
+    // The history has the only copy of the later results, so its quota must delete only the earlier ones.
+    let workflow = client.workflow(id).await.unwrap();
+    let first = workflow.members.iter().find(|job| job.name == "a0").unwrap();
+    cluster
+        .muster("tenant history-quota default 64KiB")
+        .await
+        .assert_success();
+    eventually("the quota has deleted the first job", LONG, || async {
+        client.get(first.job.parse().unwrap()).await.is_err().then_some(())
+    })
+    .await;
     let mut consumer = RawWorker::open(&cluster.address(1), "default", "b", LONG).await;
     consumer.credit(80).await;
     for _ in 0..80 {

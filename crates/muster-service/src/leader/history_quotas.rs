@@ -140,6 +140,15 @@ fn is_needed_for_retry(core: &Core, job: &JobRow) -> bool {
                 .is_some_and(|membership| membership.batches().any(is_retried_with)))
 }
 
+/// Returns whether the history has the only copy of a result that an unfinished job of its workflow needs.
+fn is_needed_by_dependant(core: &Core, job: &JobRow) -> bool {
+    let end = job
+        .spec
+        .member()
+        .and_then(|member| core.parent_end(job.tenant, member.workflow, member.position));
+    end.is_some_and(|end| end.left_out && end.job == job.spec.id)
+}
+
 /// Returns whether any of the tenant's workflows or batches may need finished jobs for a retry.
 fn may_retry_any(core: &Core, tenant: TenantId) -> bool {
     // Top-level batches also count the jobs of nested batches, which can be retried only if no enclosing batch is
@@ -221,6 +230,9 @@ impl Api {
                 }
                 if excess.jobs.len() == EXCESS_MAX {
                     return Ok((size, excess));
+                }
+                if job.spec.member().is_some() && self.raft().read(|core| is_needed_by_dependant(core, &job)) {
+                    continue;
                 }
                 let bytes = job.history_bytes();
                 if job.spec.extras.is_some()
