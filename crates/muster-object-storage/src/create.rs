@@ -15,7 +15,7 @@ use crate::manifest::{Manifest, ManifestFile};
 use crate::marker::{Marker, Work};
 use crate::progress::{BackupPhase, Meter, Progress, ProgressSink};
 use crate::repository::Repository;
-use crate::reuse::select_uploads;
+use crate::reuse::{Upload, select_uploads};
 use crate::sealed;
 use crate::throttle::Throttle;
 
@@ -106,14 +106,21 @@ impl BackupCreator {
         let files = self.hash(&linked, progress, stop).await?;
 
         let uploads = select_uploads(&self.repository, &files).await?;
-        let new_bytes = uploads.iter().map(|index| files[*index].bytes).sum();
+        let new_bytes = uploads.iter().map(|upload| files[upload.index].bytes).sum();
         let new_files = uploads.len() as u64;
         let mut meter = Meter::new(progress, BackupPhase::Upload, new_bytes);
-        for index in uploads {
+        for Upload { index, is_refresh } in uploads {
             let sent = |bytes| meter.add(bytes);
-            self.repository
-                .put_file(&files[index].blake3, &linked[index].path, &self.throttle, stop, sent)
-                .await?;
+            let put = self
+                .repository
+                .put_file(&files[index].blake3, &linked[index].path, &self.throttle, stop, sent);
+            match put.await {
+                // A location with a retention policy rejects every overwrite.
+                Err(error) if is_refresh && !stop.is_cancelled() => {
+                    tracing::warn!(%error, "could not upload a file again; reusing the stored one");
+                }
+                result => result?,
+            }
         }
         if stop.is_cancelled() {
             return Err(Error::Cancelled);

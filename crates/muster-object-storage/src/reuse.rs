@@ -21,12 +21,20 @@ const REFRESH_AFTER: SignedDuration = SignedDuration::from_hours(24);
 /// The number of backups over which the refresh of all files is spread.
 const REFRESH_BACKUPS: u64 = 24;
 
-/// Returns the indexes of the `files` that a new backup must upload.
-pub(crate) async fn select_uploads(repository: &Repository, files: &[ManifestFile]) -> Result<Vec<usize>> {
+/// A file that a new backup uploads.
+pub(crate) struct Upload {
+    /// The file's position in the backup's list.
+    pub(crate) index: usize,
+    /// Whether the backup can reuse the stored object instead if the upload fails.
+    pub(crate) is_refresh: bool,
+}
+
+/// Returns the `files` that a new backup uploads.
+pub(crate) async fn select_uploads(repository: &Repository, files: &[ManifestFile]) -> Result<Vec<Upload>> {
     let stored = repository.list("files", None).await?;
     let stored: HashMap<&Path, &ObjectMeta> = stored.iter().map(|meta| (&meta.location, meta)).collect();
     let written = |meta: &ObjectMeta| instant(meta.last_modified.timestamp_millis());
-    // One corrupt file makes all files suspect, including those that only another node would reuse.
+    // One corrupt file makes all files suspect, including files that only another node would reuse.
     let reported = stored.get(&repository.corruption_report()).map(|meta| written(meta));
     let to = repository.encryption.to;
     let reusable_since = |file: &ManifestFile| {
@@ -34,7 +42,14 @@ pub(crate) async fn select_uploads(repository: &Repository, files: &[ManifestFil
         let length = to.map_or(file.bytes, |_| sealed_length(file.bytes));
         Some(written(meta)).filter(|at| meta.size == length && Some(*at) > reported)
     };
-    Ok(select(files, reusable_since, Timestamp::now()))
+    let upload = |index: usize| Upload {
+        index,
+        is_refresh: reusable_since(&files[index]).is_some(),
+    };
+    Ok(select(files, reusable_since, Timestamp::now())
+        .into_iter()
+        .map(upload)
+        .collect())
 }
 
 /// Selects the files without a reusable object, and a share of the oldest other files. `reusable_since` returns when a
