@@ -15,7 +15,7 @@
 //! | `members.json` | The last known member addresses, used during a refill |
 //! | `damage.json` | Requests a refill at the next start, with the reason |
 //! | `damaged/` | The corrupt data, until the refill is complete |
-//! | `restoring/` | The working directory of an unfinished restore, which prevents a start |
+//! | `.muster-restoring/` | The working directory of an unfinished restore, which prevents a start |
 //! | `log/` | RocksDB: entries, vote and purge position; every write is synced |
 //! | `state-N/` | RocksDB: rows, history and their indexes; no write-ahead log |
 //! | `state.current` | The name of the active state directory |

@@ -9,7 +9,7 @@ use crate::state::{FIRST, generation};
 use crate::{Error, Result, files};
 
 /// The subdirectory in which a restore builds the data. A data directory that contains it cannot be opened.
-pub(crate) const RESTORING: &str = "restoring";
+pub(crate) const RESTORING: &str = ".muster-restoring";
 /// The entries that do not count as data. Some file systems have `lost+found` at their root.
 const NOT_DATA: [&str; 3] = ["lost+found", files::LOCK, RESTORING];
 

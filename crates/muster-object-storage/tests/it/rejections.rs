@@ -21,7 +21,7 @@ async fn assert_rejected(
     let error = restore(&request, &silent()).await.expect_err(name).to_string();
     assert!(error.contains(part), "{name}: {error}");
     assert_eq!(harness.data(name).exists(), existed, "{name}");
-    assert!(!harness.data(name).join("restoring").exists(), "{name}");
+    assert!(!harness.data(name).join(".muster-restoring").exists(), "{name}");
 }
 
 /// Modifies or removes a file of the backup, asserts that restore and verification fail, and puts the file back.
