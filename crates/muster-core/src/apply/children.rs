@@ -27,7 +27,7 @@ impl Core {
     ) -> JobState {
         children.retain_mut(|child| self.adopt(number, child));
         self.update_reservation(number, &children);
-        match self.first_refused_child(number, &children) {
+        match self.first_rejected_child(number, &children) {
             None => self.finish_with(number, children, |core| {
                 core.end_attempt(number, Ending::Succeeded(result), Some(reported))
             }),
@@ -41,7 +41,7 @@ impl Core {
         }
     }
 
-    pub(super) fn first_refused_child(&mut self, parent: JobRef, children: &[JobSpec]) -> Option<(usize, Refusal)> {
+    pub(super) fn first_rejected_child(&mut self, parent: JobRef, children: &[JobSpec]) -> Option<(usize, Refusal)> {
         self.as_children_of(parent, Claim::Progress, |core| {
             core.first_refusal(children, Some(parent))
         })

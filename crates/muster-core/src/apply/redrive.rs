@@ -52,13 +52,18 @@ impl Core {
         }
     }
 
-    /// Returns whether a job's queue or kind has no available or running job, so that no similar job is about to make room.
+    /// Returns whether a job's queue or kind has no job that is running or ready to run, and so about to make room.
     fn is_queue_or_kind_idle(&self, tenant: TenantRef, spec: &JobSpec) -> bool {
         let owner = &self.tenants[tenant];
-        let queue = owner.queues.get(&spec.queue).map(|queue| &self.queues[*queue].live);
-        let kind = owner.kinds.numbers().get(&spec.kind).map(|kind| &owner.kinds[*kind]);
-        queue.is_none_or(|queue| queue.available + queue.running == 0)
-            || kind.is_none_or(|kind| kind.available + kind.running == 0)
+        let is_queue_idle = owner.queues.get(&spec.queue).is_none_or(|queue| {
+            let live = &self.queues[*queue].live;
+            live.available + live.running == self.stored_successes(tenant, |lane| lane.queue == *queue)
+        });
+        is_queue_idle
+            || owner.kinds.numbers().get(&spec.kind).is_none_or(|number| {
+                let kind = &owner.kinds[*number];
+                kind.available + kind.running == self.stored_successes(tenant, |lane| lane.kind == *number)
+            })
     }
 
     /// Enqueues a copy of a finished job as a replay. It is an independent job, so the original is not modified.

@@ -198,7 +198,10 @@ impl Core {
                 ReportReply::LeaseLost
             };
         }
-        ReportReply::Accepted(self.accept_report(number, report.outcome, (report.lease, digest)))
+        match self.accept_report(number, report.outcome, (report.lease, digest)) {
+            JobState::Available if self.jobs[number].has_stored_success() => ReportReply::SuccessStored,
+            state => ReportReply::Accepted(state),
+        }
     }
 
     /// Ends the current attempt with the outcome that its worker reported, and returns the job's resulting state.
@@ -312,7 +315,7 @@ impl Core {
                 self.end_job(number, JobState::Succeeded, result, reported);
                 JobState::Succeeded
             }
-            Ending::SuccessStored => self.await_room_for_children(number),
+            Ending::SuccessStored => self.defer_success(number),
             Ending::Failed {
                 error,
                 retryable,

@@ -4,11 +4,13 @@
 
 use super::children::refused;
 use super::report::Ending;
-use crate::collections::refs::{JobRef, LaneRef, TenantRef};
+use crate::collections::refs::{JobRef, LaneRef, Position, TenantRef};
 use crate::core::Core;
+use crate::dispatch::Lane;
 use crate::jobs::job::JobState;
 use crate::memory::STORED_SUCCESS;
 use crate::notes::StoredSuccess;
+use crate::protocol::hash::digest;
 use crate::protocol::ids::{LeaseId, Millis};
 use crate::protocol::reply::Refusal;
 
@@ -28,6 +30,7 @@ impl Core {
         let (tenant, id) = (self.tenant_of_job(number), self.jobs[number].spec.id);
         self.jobs[number].rare();
         self.notes.put_success(id, success);
+        self.take_deadline(number);
         // The jobs that can free the memory may need the job's turn in a full backlog.
         self.tenants[tenant].row.finishing.retain(|(other, _)| *other != id);
         self.mark_tenant(tenant);
@@ -35,7 +38,7 @@ impl Core {
     }
 
     /// Defers a job with a stored success, behind the other such jobs of its queue and kind.
-    pub(super) fn await_room_for_children(&mut self, number: JobRef) -> JobState {
+    pub(super) fn defer_success(&mut self, number: JobRef) -> JobState {
         let now = self.meta.now;
         self.forget_returns(number);
         self.move_job(number, JobState::Available, |job| job.available_at = now);
@@ -50,13 +53,32 @@ impl Core {
         if !self.examines_deferred_lanes() {
             return;
         }
-        for lane in self.dispatch.deferred.iter().copied().collect::<Vec<_>>() {
+        // The positions of lanes differ between replicas, so their first jobs determine the order.
+        let in_turn = |(tenant, number): &(TenantRef, LaneRef)| {
+            let lane = Some(&self.dispatch.lanes()[*number]).filter(|lane| lane.canary == STORED_SUCCESS)?;
+            Some((digest(&(self.entry.index, lane.next(0)?.0)), (*tenant, *number)))
+        };
+        let mut lanes: Vec<_> = self.dispatch.deferred.iter().filter_map(in_turn).collect();
+        lanes.sort_unstable();
+        for (_, lane) in lanes {
             while let Some(number) = self.next_stored_success(lane) {
                 if !self.apply_stored_success(number) {
                     break;
                 }
             }
         }
+    }
+
+    /// Returns the number of a tenant's available jobs that only wait to apply their success, among the selected lanes.
+    pub(super) fn stored_successes(&self, tenant: TenantRef, selects: impl Fn(&Lane) -> bool) -> u64 {
+        let own = (tenant, LaneRef::FIRST)..=(tenant, LaneRef::LAST);
+        let lanes = self
+            .dispatch
+            .deferred
+            .range(own)
+            .map(|(_, lane)| &self.dispatch.lanes()[*lane]);
+        let stored = lanes.filter(|lane| lane.canary == STORED_SUCCESS && selects(lane));
+        stored.map(|lane| lane.available() as u64).sum()
     }
 
     /// Returns the job whose stored success is due for a check. Finishing an earlier job may have removed the lane.
@@ -82,14 +104,15 @@ impl Core {
             return false;
         };
         children.retain_mut(|child| self.adopt(number, child));
-        match self.first_refused_child(number, &children) {
+        match self.first_rejected_child(number, &children) {
             Some((_, Refusal::MemoryFull(_))) => {
-                self.await_room_for_children(number);
+                self.defer_success(number);
                 return false;
             }
             Some((at, refusal)) => {
                 self.notes.forget_success(id);
                 self.move_to_marked_lane(number, 0);
+                self.add_deadline(number);
                 self.after_attempt(number, refused(at, &refusal, &self.refusal_text(&refusal)), None);
             }
             None => {
@@ -122,7 +145,7 @@ mod tests {
                 .map(|id| if id == 2 { contested(waiter(id)) } else { waiter(id) })
                 .collect(),
         };
-        assert_eq!(bed.end(1, success), ReportReply::Accepted(JobState::Available));
+        assert_eq!(bed.end(1, success), ReportReply::SuccessStored);
         bed
     }
 
@@ -145,6 +168,7 @@ mod tests {
     fn job_succeeds_without_another_attempt_when_its_children_fit() {
         let mut parent = job(1);
         parent.options.expires_in = 1_000;
+        parent.extras.get_or_insert_default().deadline = 2_000;
         let mut bed = with_stored_success(parent);
         for _ in 0..20 {
             bed.tick();
@@ -172,14 +196,45 @@ mod tests {
     }
 
     #[test]
-    fn later_enqueue_does_not_replace_the_payload_of_a_job_that_has_run() {
-        let call = |id| unique(id, "report", Until::Finished, OnConflict::Replace);
-        let mut bed = with_stored_success(call(1));
-        bed.cancel(WAITERS.start);
-        bed.enqueue(call(9));
-        assert_eq!(bed.state(9), Some(JobState::Blocked));
-        make_room(&mut bed);
-        assert_eq!((bed.ended(1).state, bed.started()), (JobState::Succeeded, vec![9]));
+    fn later_enqueue_with_the_same_unique_key_waits_for_the_success() {
+        for policy in [OnConflict::Replace, OnConflict::Supersede] {
+            let call = |id| unique(id, "report", Until::Finished, policy);
+            let mut bed = with_stored_success(call(1));
+            bed.cancel(WAITERS.start);
+            bed.enqueue(call(9));
+            assert_eq!(bed.state(9), Some(JobState::Blocked));
+            make_room(&mut bed);
+            assert_eq!((bed.ended(1).state, bed.started()), (JobState::Succeeded, vec![9]));
+        }
+    }
+
+    #[test]
+    fn restarted_replica_applies_successes_in_the_same_order() {
+        let mut bed = Harness::new();
+        bed.open(1, 9);
+        for id in 1..=3 {
+            let queue = format!("queue-{id}").into();
+            bed.enqueue(JobSpec { queue, ..job(id) });
+        }
+        bed.memory_limit = 100;
+        for id in [2, 3, 1] {
+            bed.end(id, with_children(vec![waiter(10 + id)]));
+        }
+        (bed.memory_limit, bed.now) = (0, bed.now + 1_000);
+        bed.one(Command::Tick);
+        assert_eq!(bed.made().len(), 3);
+    }
+
+    #[test]
+    fn stored_success_does_not_block_a_redrive_that_could_make_room() {
+        let mut bed = Harness::new();
+        bed.open(1, 2);
+        (1..=2).for_each(|id| bed.enqueue(job(id)));
+        bed.end(1, failed(false, 0));
+        let dead = bed.ended(1);
+        bed.memory_limit = 100;
+        assert_eq!(bed.end(2, with_children(vec![waiter(3)])), ReportReply::SuccessStored);
+        assert!(matches!(bed.redrive(&dead, 11), Reply::Enqueued(_)));
     }
 
     #[test]

@@ -18,11 +18,12 @@ use crate::storage::stored_text::worded;
 const DEADLINE_GRACE: Millis = 10_000;
 
 impl Job {
-    /// Returns the job's absolute deadline, or `None` if it has none or has already been asked to stop.
+    /// Returns the job's absolute deadline, or `None` if it has none, has been asked to stop or has already succeeded.
     pub(crate) fn deadline_at(&self) -> Option<Timestamp> {
         let extras = self.spec.extras.as_ref()?;
         let from = self.enqueued_at.max(extras.deadline_from);
-        (extras.deadline != 0 && !self.cancel_asked).then(|| from.saturating_add(extras.deadline))
+        (extras.deadline != 0 && !self.cancel_asked && !self.has_stored_success())
+            .then(|| from.saturating_add(extras.deadline))
     }
 }
 

@@ -172,6 +172,8 @@ pub enum ReportReply {
     Repeated,
     /// The lease is no longer valid, and nothing changed.
     LeaseLost,
+    /// The success was accepted, and the job finishes when there is memory for its children.
+    SuccessStored,
 }
 
 /// The reason why a command was rejected. A rejected command changes nothing.

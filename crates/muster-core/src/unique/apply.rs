@@ -170,6 +170,7 @@ impl Core {
         }
         match self.resident_number(taken.holder) {
             holder if !self.displaces(spec, holder) => {}
+            Some(holder) if self.jobs[holder].has_stored_success() => self.hold_until_end(&key),
             Some(holder) => {
                 self.explain_yield(holder, spec.id);
                 self.hold_until_end(&key);

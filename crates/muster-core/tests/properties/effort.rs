@@ -32,6 +32,7 @@ impl Effort {
                 for (result, answer) in results.iter().zip(answers) {
                     self.count(match (answer, &result.outcome) {
                         (ReportReply::Repeated, _) => "Repeated",
+                        (ReportReply::SuccessStored, _) => "SuccessStored",
                         (ReportReply::LeaseLost, _) => "LeaseLost",
                         (_, AttemptOutcome::Succeeded { .. }) => "Succeeded taken",
                         (_, AttemptOutcome::Failed { retryable: true, .. }) => "Failed taken",

@@ -86,8 +86,10 @@ pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, comman
                 effects.extend(starved(rows, report, *reply));
                 effects.push(reported(report, *reply));
                 effects.extend(steps::suspension(report, *reply));
-                if let (AttemptOutcome::SucceededWith { children, .. }, ReportReply::Accepted(_)) =
-                    (&report.outcome, reply)
+                if let (
+                    AttemptOutcome::SucceededWith { children, .. },
+                    ReportReply::Accepted(_) | ReportReply::SuccessStored,
+                ) = (&report.outcome, reply)
                 {
                     effects.push(Effect::Children {
                         job: report.job.into(),
@@ -391,7 +393,7 @@ fn reported(report: &AttemptReport, reply: ReportReply) -> Effect {
         fence: report.lease.fence(),
         how: how(&report.outcome),
         verdict: match reply {
-            ReportReply::Accepted(_) => ReportVerdict::Accepted,
+            ReportReply::Accepted(_) | ReportReply::SuccessStored => ReportVerdict::Accepted,
             ReportReply::Repeated => ReportVerdict::Repeated,
             ReportReply::LeaseLost => ReportVerdict::LeaseLost,
         },

@@ -159,7 +159,8 @@ pub(crate) fn ack(job: JobId, fence: u64, reply: ReportReply) -> v1::ReportAck {
     use v1::report_ack::Result as Taken;
     let (result, state_now) = match reply {
         ReportReply::Accepted(now) => (Taken::Accepted, state(now)),
-        ReportReply::Repeated => (Taken::Accepted, v1::JobState::Unspecified.into()),
+        // For a worker, any state other than `succeeded` would mean that a child was rejected.
+        ReportReply::Repeated | ReportReply::SuccessStored => (Taken::Accepted, v1::JobState::Unspecified.into()),
         ReportReply::LeaseLost => (Taken::LeaseLost, v1::JobState::Unspecified.into()),
     };
     v1::ReportAck {

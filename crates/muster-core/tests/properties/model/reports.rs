@@ -30,6 +30,8 @@ impl Model {
             let allowed = match answer {
                 ReportReply::Accepted(_) => false,
                 ReportReply::Repeated => taken,
+                // The model has no memory limit.
+                ReportReply::SuccessStored => false,
                 ReportReply::LeaseLost => !last,
             };
             return expect(allowed, "the lease to be lost or the report known", &answer);

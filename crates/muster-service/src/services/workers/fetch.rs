@@ -89,6 +89,9 @@ impl Api {
             ReportReply::Accepted(state) => Ok(v1::ReportAttemptResponse {
                 state: convert::state(state),
             }),
+            ReportReply::SuccessStored => Ok(v1::ReportAttemptResponse {
+                state: v1::JobState::Available.into(),
+            }),
             ReportReply::Repeated => Ok(v1::ReportAttemptResponse::default()),
             ReportReply::LeaseLost => Err(Error::LeaseLost { job, lease }),
         }
