@@ -28,10 +28,8 @@ impl Model {
                 remembered && job.leases.last().is_some_and(repeats)
             });
             let allowed = match answer {
-                ReportReply::Accepted(_) => false,
+                ReportReply::Accepted(_) | ReportReply::SuccessStored => false,
                 ReportReply::Repeated => taken,
-                // The model has no memory limit.
-                ReportReply::SuccessStored => false,
                 ReportReply::LeaseLost => !last,
             };
             return expect(allowed, "the lease to be lost or the report known", &answer);
