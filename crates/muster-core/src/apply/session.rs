@@ -61,7 +61,7 @@ impl Core {
     pub(crate) fn remember_as_closed(&mut self, id: SessionId) {
         if !self.meta.closed.iter().any(|closed| closed.session == id) {
             self.note_session(Effect::SessionClosed, id, 1);
-            self.remember_closed(id);
+            self.remember_closed(id, false);
         }
     }
 
@@ -162,13 +162,13 @@ impl Core {
         self.long.pollers.remove(&session.row);
         self.leave_class(&session);
         self.dirty.sessions.mark_removed(id, session.dirty, session.written);
-        self.remember_closed(id);
+        self.remember_closed(id, session.row.resumable && session.row.drained);
         let node = session.row.spec.node;
         self.note_session(Effect::SessionClosed, id, node);
         Some(node)
     }
 
-    fn remember_closed(&mut self, session: SessionId) {
+    fn remember_closed(&mut self, session: SessionId, drained: bool) {
         let closed = &mut self.meta.closed;
         if closed.len() >= CLOSED_MAX {
             let forgotten = closed.remove(0);
@@ -177,6 +177,7 @@ impl Core {
         self.meta.closed.push(ClosedSession {
             index: self.entry.index,
             session,
+            drained,
         });
     }
 }

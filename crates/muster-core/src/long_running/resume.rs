@@ -15,6 +15,7 @@ use crate::protocol::command::SessionSpec;
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::{LeaseId, LogIndex, Millis, SessionId};
 use crate::protocol::reply::{Event, Refusal, Reply};
+use crate::storage::row::ClosedSession;
 
 /// The time that a worker has, after it has resumed, to send the heartbeats that its handlers made in the meantime.
 const HEARTBEAT_GRACE: Millis = 2_000;
@@ -64,6 +65,11 @@ impl Core {
                 self.drain_worker(id)?;
             }
             self.end_session(self.sessions[previous].row.spec.session, End::Closed);
+        }
+        // A drain also outlasts a gap in which the worker's session was lost.
+        let is_own = |closed: &&ClosedSession| closed.session.with_sequence(0) == id.with_sequence(0);
+        if self.meta.closed.iter().filter(is_own).any(|closed| closed.drained) {
+            self.drain_worker(id)?;
         }
         Ok(Reply::Resumed(Box::new(self.missed_notifications(number, listed))))
     }

@@ -84,6 +84,17 @@ fn missed_notifications_survive_a_lost_welcome() {
 }
 
 #[test]
+fn drain_outlasts_a_lost_session() {
+    let mut bed = Harness::new();
+    resume(&mut bed, hello(1, 0), &[]).unwrap();
+    let session = SessionId(1);
+    bed.one(Command::Operate(Box::new(OperateCommand::DrainWorker { session })));
+    bed.one(Command::LoseSession { session });
+    let drained = [STRANGER, 2].map(|session| resume(&mut bed, hello(session, 0), &[]).unwrap().drained);
+    assert_eq!(drained, [false, true]);
+}
+
+#[test]
 fn moved_leases_count_once_towards_a_concurrency_limit() {
     let (mut bed, leases) = running();
     bed.limit(LimitLevel::Kind, "mail", None, 3);

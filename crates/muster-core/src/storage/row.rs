@@ -384,6 +384,8 @@ pub struct ClosedSession {
     pub index: LogIndex,
     /// The id of the closed worker session.
     pub session: SessionId,
+    /// Whether the session was resumable and drained, so that the worker's next session is drained too.
+    pub drained: bool,
 }
 
 /// The stored form of a tenant.

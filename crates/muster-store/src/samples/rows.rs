@@ -280,6 +280,7 @@ fn meta() -> MetaRow {
         closed: vec![ClosedSession {
             index: 58,
             session: SessionId(8),
+            drained: false,
         }],
         level: 2,
         clock_offset: 0,
