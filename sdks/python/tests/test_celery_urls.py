@@ -117,6 +117,10 @@ def test_bad_url_is_rejected_without_showing_its_key(url, problem):
     assert KEY not in "".join(traceback.format_exception(raised.value))
 
 
+def test_backend_inherits_a_broker_url_in_a_list():
+    assert create_app(["muster://127.0.0.9/shop"]).backend.as_uri() == "muster://127.0.0.9:7001/shop"
+
+
 def test_result_url_must_match_the_broker():
     with pytest.raises(muster.InvalidArgument, match="result_backend: its hosts, tenant or key differ"):
         create_app("muster://127.0.0.1/shop", "muster://127.0.0.1/mail").backend.as_uri()

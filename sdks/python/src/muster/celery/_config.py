@@ -75,6 +75,8 @@ def backend_config(app: Any, url: str | None) -> Config:
     # A backend that has been pickled has no URL.
     url = url or next((each for each in (app.backend_cls, conf.result_backend) if "://" in str(each)), None)
     options, broker_url = conf.broker_transport_options, conf.broker_write_url
+    if isinstance(broker_url, list | tuple):
+        broker_url = ";".join(broker_url)
     if not (_url.is_muster(broker_url) or "muster" in str(conf.broker_transport)):
         return Config({name: options[name] for name in options.keys() & _KNOWN}, result_backend=url)
     broker, config = Config(options, broker_url=broker_url), Config(options, broker_url=broker_url, result_backend=url)
