@@ -64,6 +64,16 @@ def decline(*_):
     raise Declined("card declined", 402)
 
 
+class DeadLettering(Task):
+    def on_failure(self, *_):
+        self.signature_from_request().apply_async(countdown=3_600)
+
+
+@app.task(base=DeadLettering)
+def decline_and_park():
+    raise Declined("card declined", 402)
+
+
 @app.task(bind=True, max_retries=2)
 def flaky(self, failures):
     if self.request.retries < failures:

@@ -28,6 +28,7 @@ import muster
 from celery_site import PATIENT, WAIT, Site, install_entry_points, outcomes, runs, started
 from harness import TESTS, WorkerProcess, environment, is_alive
 from muster._proto import jobs_pb2
+from muster.celery import _job_errors
 from muster.celery import Unsupported, _outages
 from muster_harness import TIMEOUT, Cluster, eventually, free_port, run_cli
 
@@ -96,10 +97,23 @@ def test_exception_of_a_dead_job_can_be_pickled(site):
     assert output.decode().strip() == repr(error) and output.startswith(b"ContentDisallowed(")
 
 
+def test_error_type_of_a_dead_job_can_be_a_builtin_name():
+    assert all(issubclass(getattr(_job_errors, name), Exception) for name in ("AttributeError", "type", "Other"))
+    assert not hasattr(_job_errors, "__path__")
+
+
+def test_task_that_parks_a_copy_of_itself_still_fails(site):
+    result = site.decline_and_park.delay()
+    eventually(lambda: [job.state for job in site.jobs(result)] == ["dead", "scheduled"])
+    assert result.state == "FAILURE"
+    result.revoke()
+
+
 def test_task_that_is_sent_again_does_not_have_its_earlier_outcome(site, tmp_path):
     id = str(uuid.uuid4())
     with pytest.raises(celery_app.Declined):
         site.decline.apply_async(task_id=id).get(**WAIT)
+    site.handle(site.app.AsyncResult(id)).wait(TIMEOUT)
     waiting = site.add.apply_async((1, 2), task_id=id, countdown=3_600)
     assert waiting.state == "PENDING"
     waiting.revoke()
@@ -155,6 +169,10 @@ def test_chain_group_chord_and_replace(site):
     assert GroupResult.restore(grouped.id, app=site.app).get(**WAIT) == [0, 2, 4, 6, 8]
     grouped.delete()
     assert GroupResult.restore(grouped.id, app=site.app) is None
+
+
+def test_nested_result_sets_can_be_joined(site):
+    assert site.app.ResultSet([site.app.ResultSet([site.add.delay(1, 2)])]).join(**WAIT) == [[3]]
 
 
 def test_chord_finishes_although_its_header_ignores_results(site):

@@ -50,6 +50,9 @@ def _join(
         for member in self.results:
             left = None if math.isinf(until) else max(until - time.monotonic(), _WAIT_SECONDS_MIN)
             member.get(timeout=left, propagate=propagate, interval=interval, on_message=on_message, **options)
+    if not all(hasattr(member, "id") for member in self.results):
+        # A callback receives each member's id, which a nested `ResultSet` lacks.
+        return list(ResultSet.join(self, timeout, propagate, interval, callback, *arguments, **options))
     values: list[Any] = []
     members = _read_ahead(self.results)
 

@@ -28,12 +28,16 @@ ATTEMPT = "muster_attempt"
 ORIGIN = "muster_origin"
 #: The message property with the id of the replayed job, if `ORIGIN` was set during a replay.
 REPLAY = "muster_replay_of"
+#: The metadata entry of a job that its own task sent, for example to a dead-letter queue. The task's outcome stands.
+COPY = "muster_copy"
 
 # An exception is final. Only the loss of a pool process leads to another attempt.
 _ATTEMPTS = 3
 
 
-def to_job(message: dict[str, Any], id: str, key: str | None, queue: str, priority: Priority | None) -> NewJob[Any]:
+def to_job(
+    message: dict[str, Any], id: str, key: str | None, queue: str, priority: Priority | None, is_copy: bool
+) -> NewJob[Any]:
     headers, body = message["headers"], message["body"]
     # A text body stays readable in the dashboard.
     encoding = "utf-8" if isinstance(body, str) else "base64"
@@ -53,7 +57,7 @@ def to_job(message: dict[str, Any], id: str, key: str | None, queue: str, priori
         priority=priority,
         run_at=maybe_make_aware(maybe_iso8601(headers["eta"])) if headers.get("eta") else None,
         # Retries and replacements reuse the task id, so it cannot be the job id.
-        metadata={"correlation_id": str(headers["id"])},
+        metadata={"correlation_id": str(headers["id"]), **({COPY: "true"} if is_copy else {})},
         max_attempts=_ATTEMPTS,
         # Celery enforces its own time limits, and has none by default.
         timeout=MONTH,

@@ -53,7 +53,8 @@ def _enqueue(channel: Any, config: Config, message: dict[str, Any], queues: list
     digest = hash((str(headers["id"]), headers["task"], headers.get("retries"), message["body"], *queues))
     earlier = _unconfirmed.pop(digest, None)
     ids = earlier or [check.new_id() for _ in queues]
-    jobs = [_message.to_job(message, *each, priority) for each in zip(ids, keys, queues, strict=True)]
+    is_copy = request is not None and not successor and headers["id"] == request.id
+    jobs = [_message.to_job(message, *each, priority, is_copy) for each in zip(ids, keys, queues, strict=True)]
     uncertain = earlier is not None
     must_not_fail = request is not None and _continuations.must_not_fail(request, callback)
 

@@ -17,7 +17,7 @@ from .._handles import describe
 from .._info import JobInfo
 from .._ops import run
 from .._proto import jobs_pb2 as pb
-from ._message import VERSION
+from ._message import COPY, VERSION
 from ._outages import outlast_outage
 from ._records import AS_OF, RECORD
 from ._results import error_of, state_of
@@ -109,7 +109,7 @@ class TaskStates:
 def _sources(jobs: list[JobInfo]) -> Iterator[JobInfo]:
     """Yields the possible sources of a task's state: final states from newest to oldest, then the latest record."""
     live = [job for job in jobs if not job.finished and job.kind != RECORD]
-    sent_at = max(map(_enqueued, live), default=-1)
+    sent_at = max((_enqueued(job) for job in live if COPY not in job.metadata), default=-1)
     finished = [job for job in jobs if job.finished and not _is_outdated(job, jobs)]
     final = [job for job in finished if job.kind == RECORD and _is_final(job)]
     for job in finished:
