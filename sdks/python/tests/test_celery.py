@@ -28,8 +28,7 @@ import muster
 from celery_site import PATIENT, WAIT, Site, install_entry_points, outcomes, runs, started
 from harness import TESTS, WorkerProcess, environment, is_alive
 from muster._proto import jobs_pb2
-from muster.celery import _job_errors
-from muster.celery import Unsupported, _outages
+from muster.celery import Unsupported, _job_errors, _outages
 from muster_harness import TIMEOUT, Cluster, eventually, free_port, run_cli
 
 
