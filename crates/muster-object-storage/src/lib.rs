@@ -40,7 +40,6 @@ mod progress;
 mod prune;
 mod repository;
 mod restore;
-mod reuse;
 #[cfg(feature = "cloud")]
 mod roots;
 mod sealed;

@@ -1,5 +1,7 @@
 //! Creates a backup: uploads the snapshot files that it cannot reuse from earlier backups, then the manifest.
 
+mod reuse;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,6 +10,7 @@ use muster_raft::Raft;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use self::reuse::{Upload, select_uploads};
 use crate::error::{Error, Result};
 use crate::hash::HashCache;
 use crate::keys::{SigningKey, VerifyKey};
@@ -15,7 +18,6 @@ use crate::manifest::{Manifest, ManifestFile};
 use crate::marker::{Marker, Work};
 use crate::progress::{BackupPhase, Meter, Progress, ProgressSink};
 use crate::repository::Repository;
-use crate::reuse::{Upload, select_uploads};
 use crate::sealed;
 use crate::throttle::Throttle;
 

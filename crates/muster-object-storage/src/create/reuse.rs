@@ -22,15 +22,15 @@ const REFRESH_AFTER: SignedDuration = SignedDuration::from_hours(24);
 const REFRESH_BACKUPS: u64 = 24;
 
 /// A file that a new backup uploads.
-pub(crate) struct Upload {
+pub(super) struct Upload {
     /// The file's position in the backup's list.
-    pub(crate) index: usize,
+    pub(super) index: usize,
     /// Whether the backup can reuse the stored object instead if the upload fails.
-    pub(crate) is_refresh: bool,
+    pub(super) is_refresh: bool,
 }
 
 /// Returns the `files` that a new backup uploads.
-pub(crate) async fn select_uploads(repository: &Repository, files: &[ManifestFile]) -> Result<Vec<Upload>> {
+pub(super) async fn select_uploads(repository: &Repository, files: &[ManifestFile]) -> Result<Vec<Upload>> {
     let stored = repository.list("files", None).await?;
     let stored: HashMap<&Path, &ObjectMeta> = stored.iter().map(|meta| (&meta.location, meta)).collect();
     let written = |meta: &ObjectMeta| instant(meta.last_modified.timestamp_millis());
