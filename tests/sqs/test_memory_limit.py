@@ -36,6 +36,15 @@ def send_all_but_last_byte(tenant, body):
     return connection
 
 
+def finish(connection, body):
+    """Sends the last byte, and returns the response, or None if the node has closed the connection."""
+    try:
+        connection.send(body[-1:])
+        return json.load(connection.getresponse())
+    except ConnectionError:
+        return None
+
+
 def test_incomplete_requests_are_throttled(tenant, queue):
     body = b"{}".ljust(7 * MIB)
     with ExitStack() as stack:
@@ -46,8 +55,9 @@ def test_incomplete_requests_are_throttled(tenant, queue):
         assert "RequestThrottled" in error["__type"]
         assert "bytes of arriving SQS requests" in error["message"]
 
-        connections[0].send(body[-1:])
-        assert json.load(connections[0].getresponse()) == {"QueueUrls": [queue.url]}
+        # The node reads the requests concurrently, so any of them may be among the rejected ones.
+        others = (finish(connection, body) for connection in connections if connection is not rejected)
+        assert {"QueueUrls": [queue.url]} in others
 
 
 def test_incomplete_requests_do_not_throttle_another_tenant_at_the_same_address(cluster, tenant):
