@@ -201,7 +201,7 @@ mod tests {
         crate::Store::open(crate::StoreOptions::new(dir))
     }
 
-    /// Begins a restore, and builds the data of cluster 7.
+    /// Starts a restore, and builds the data of cluster 7.
     fn build(data: &Path) -> RestoreTarget {
         let target = RestoreTarget::begin(data).unwrap();
         let store = open(&target.working_dir()).unwrap();

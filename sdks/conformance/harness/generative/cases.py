@@ -1,4 +1,4 @@
-"""A test case, and the record of what its jobs did."""
+"""A test case, and the recorded events of its jobs."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field

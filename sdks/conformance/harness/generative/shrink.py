@@ -1,4 +1,4 @@
-"""Reduces a failing case. Each round runs all simplifications at once, and keeps the smallest one that still fails."""
+"""Reduces a failing case. Each round runs all simplifications at once, and keeps the smallest failing case."""
 
 import json
 from collections.abc import Callable, Iterator

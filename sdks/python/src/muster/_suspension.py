@@ -136,7 +136,7 @@ class Suspension:
         yield from self._wait_for(lambda: self._storing if self._context._stop_reason else self._in_flight)
 
     def finish(self) -> Op[None]:
-        """After the handler has returned, lets other branches run their step functions, and ends those that wait."""
+        """After the handler has returned, lets other branches run their step functions, and ends waiting branches."""
         with self.lock:
             self._returned_branch = current_branch()
             self.wake()

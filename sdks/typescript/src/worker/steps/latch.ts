@@ -31,7 +31,7 @@ export class StopLatch {
     if (this.stop()) this.#observed = true;
   }
 
-  /** Records that a step has ended without an outcome. It has no effect before a stop. */
+  /** Records that a step has finished without an outcome. It has no effect before a stop. */
   interrupt(id: StepIdJson): void {
     if (this.stop()) this.#unfinished.add(keyOf(id));
   }
