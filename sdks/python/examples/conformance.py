@@ -251,6 +251,7 @@ def options() -> None:
         {"labels": {"gpu": "yes"}, "preferred_labels": {"zone": "a"}, "slots": 2},
         {"metadata": {"source": "test"}, "tags": ["tag"], "limit_keys": {"service": 2}, "cost": 2},
         {"ordering_key": "order", "strict_order": True, "on_cancel": noop.prepare(), "batch": uuid.uuid4()},
+        {"on_failure": noop.prepare()},
         {"wait_for": muster.WaitFor("paid", "order", timeout=60, run_on_timeout=True, only_new=True)},
         {"unique": muster.Unique("doc", until="started", on_conflict="debounce", max_wait=60)},
         {"unique": muster.Unique("doc", hold_for=60)},

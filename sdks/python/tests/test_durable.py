@@ -16,7 +16,7 @@ import muster
 from muster import testing
 from muster._proto import jobs_pb2, workers_pb2
 from muster.testing._attempt import Execution
-from muster_harness import TIMEOUT
+from muster_harness import TIMEOUT, eventually
 
 
 @dataclass
@@ -263,7 +263,7 @@ def test_waiting_thread_lets_a_step_of_another_thread_finish(app):
     def handler(job):
         def slow():
             running.set()
-            while not job._steps.suspension._waiters:
+            while not job._steps.driver._waiters:
                 job.sleep(0.001)
 
         with ThreadPoolExecutor(1) as threads:
@@ -306,7 +306,7 @@ def test_blocking_wait_does_not_spin_while_a_task_can_continue(app):
 
 @pytest.mark.parametrize("in_thread", [False, True])
 def test_handler_that_waits_for_its_suspended_task_is_cancelled(app, monkeypatch, in_thread):
-    monkeypatch.setattr("muster._suspension._UNWIND_SECONDS", 0, raising=False)
+    monkeypatch.setattr("muster._unwinding._UNWIND_SECONDS", 0)
 
     async def handler(job):
         rested = asyncio.Event()
@@ -323,7 +323,7 @@ def test_handler_that_waits_for_its_suspended_task_is_cancelled(app, monkeypatch
 
 
 def test_cleanup_of_a_handler_that_receives_the_suspension_is_not_cancelled(app, monkeypatch):
-    monkeypatch.setattr("muster._suspension._UNWIND_SECONDS", 0, raising=False)
+    monkeypatch.setattr("muster._unwinding._UNWIND_SECONDS", 0)
     cleaned = []
 
     async def handler(job):
@@ -536,7 +536,7 @@ def test_failure_lets_a_step_of_another_thread_finish(app):
 
     with ThreadPoolExecutor(1) as threads:
         assert run_once(app, handler).HasField("failed")
-        assert list(contexts[0]._steps.results) == ["slow"]
+        assert list(contexts[0]._steps.ledger.results) == ["slow"]
 
 
 @pytest.mark.parametrize("stops", [False, True])
@@ -648,14 +648,14 @@ def test_failure_that_causes_another_error_is_reported(app, pack, wrapper, outco
 
 
 @pytest.mark.skipif(sys.version_info < (3, 11), reason="TaskGroup needs Python 3.11")
-def test_failures_in_a_task_group_are_reported(app, pack):
+def test_first_failure_in_a_task_group_is_reported(app, pack):
     async def handler(job):
         async with asyncio.TaskGroup() as group:
             for name in "abc":
                 group.create_task(job.acall(name, pack.prepare(1)))
 
     failed = run_once(app, handler, child("a", "failed", 2), child("b", "succeeded", 3), child("c", "failed", 4)).failed
-    assert (failed.not_retryable, sorted(failed.failed_steps)) == (True, ["a", "c"])
+    assert (failed.not_retryable, sorted(failed.failed_steps)) == (True, ["a"])
 
 
 @pytest.mark.parametrize("arrived", [False, True])
@@ -673,18 +673,18 @@ def test_sibling_tasks_cannot_receive_the_same_signal(app, arrived, through_wait
 
 
 @pytest.mark.parametrize("signal", [{}, {"state": "succeeded", "position": 3}], ids=["pending", "arrived_later"])
-def test_signal_cannot_be_received_after_a_cancelled_receive(app, pack, signal):
+def test_cancelled_receive_releases_its_signal(app, pack, signal):
     async def handler(job):
         first = asyncio.create_task(job.areceive("go"))
         with contextlib.suppress(muster.ChildFailed):
             await asyncio.gather(first, job.acall("a", pack.prepare(1)))
         first.cancel()
-        await asyncio.wait([first])
         await job.areceive("go")
 
     go = record("go", "signal", signal_number=1, opened_at={"seconds": 1}, **signal)
-    failed = run_once(app, handler, go, child("a", "failed", 2), opened=pending).failed
-    assert failed.not_retryable and "an earlier wait for the signal 'go' was cancelled" in failed.error.message
+    report = run_once(app, handler, go, child("a", "failed", 2))
+    listed = report.succeeded.read_signals.signals if signal else report.suspended.steps
+    assert [(step.name, step.signal_number) for step in listed] == [("go", 1)]
 
 
 def test_cancelled_wait_that_loses_a_race_is_continued(app):
@@ -776,20 +776,24 @@ def test_waits_are_opened_if_the_task_that_sends_their_request_is_cancelled(app)
     assert awaited(run_once(app, handler, opened=pending)) == (["c"], 1)
 
 
-def test_running_threads_cannot_receive_the_same_signal(app):
-    listening, finished = threading.Event(), threading.Event()
+def test_waiting_threads_cannot_receive_the_same_signal(app):
+    running, finished = threading.Event(), threading.Event()
 
     def handler(job):
-        with ThreadPoolExecutor(1) as threads:
-            threads.submit(lambda: (job.listen("go"), listening.set(), finished.wait(TIMEOUT)))
-            assert listening.wait(TIMEOUT)
+        with ThreadPoolExecutor(2) as threads:
+            # A step in flight keeps the job from suspending.
+            threads.submit(job.step, "slow", lambda: running.set() or finished.wait(TIMEOUT))
+            assert running.wait(TIMEOUT)
+            threads.submit(job.receive, "go")
+            eventually(lambda: job._steps.driver._waiters)
             try:
                 job.listen("go")
             finally:
+                job._stop("shutdown")
                 finished.set()
 
     attempt = run(app, handler, check=False)
-    assert attempt.outcome == "dead" and "signal 'go' is received by two" in str(attempt.exception)
+    assert "signal 'go' is received by two" in str(attempt.exception)
 
 
 @pytest.mark.parametrize("in_task", [False, True])

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import muster
-from muster import _steps, testing
+from muster import _driver, _functions, testing
 from muster._ops import Branch
 
 STOPS = pytest.mark.parametrize(
@@ -97,7 +97,7 @@ def test_handler_succeeds_if_all_its_steps_complete():
 
 
 def test_result_is_stored_if_a_stop_cancels_its_request(monkeypatch):
-    call = _steps.call_with_capacity
+    call = _functions.call_with_capacity
 
     def slow_call(job, *arguments):
         if not job.stop_reason:
@@ -112,7 +112,7 @@ def test_result_is_stored_if_a_stop_cancels_its_request(monkeypatch):
             await asyncio.gather(job.astep("endless", asyncio.Event().wait), job.astep("charge", int))
         job.raise_if_stopped()
 
-    monkeypatch.setattr(_steps, "call_with_capacity", slow_call)
+    monkeypatch.setattr(_functions, "call_with_capacity", slow_call)
     assert run(handler) == ("handed_back", ["charge"])
 
 
@@ -144,7 +144,7 @@ def test_late_error_in_a_thread_only_logs_a_warning(monkeypatch, caplog):
 
     def assign(self, name, value):
         object.__setattr__(self, name, value)
-        if name == "_returned_branch" and value:
+        if name == "_exited_branch" and value:
             returned.set()
 
     def mail():
@@ -156,7 +156,7 @@ def test_late_error_in_a_thread_only_logs_a_warning(monkeypatch, caplog):
         pool.submit(job.step, "mail", mail)
         assert started.wait(10)
 
-    monkeypatch.setattr(_steps.Suspension, "__setattr__", assign)
+    monkeypatch.setattr(_driver.Driver, "__setattr__", assign)
     with ThreadPoolExecutor() as pool:
         assert run(handler) == ("succeeded", [])
     assert "failed with ZeroDivisionError after the handler returned" in caplog.text

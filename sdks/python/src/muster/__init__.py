@@ -17,8 +17,10 @@ from ._errors import (
     WaitTimeout,
     WorkerError,
 )
+from ._failed_job import FailedJob
+from ._functions import StepOptions
 from ._groups import GroupedJob
-from ._handles import BatchHandle, JobHandle, WorkflowHandle
+from ._handles import BatchHandle, JobHandle, SignalledHandle, WorkflowHandle
 from ._info import (
     AttemptInfo,
     BatchInfo,
@@ -39,7 +41,18 @@ from ._info import (
 from ._keyring import Keyring
 from ._options import Backoff, NewJob, Options, Priority, Unique, WaitFor
 from ._outbox import Outbox
-from ._outcomes import ChildFailed, Permanent, Retry, Snooze, StepFailed, StepMismatch, Stopped, Suspended, Throttled
+from ._outcomes import (
+    ChildFailed,
+    Permanent,
+    Retry,
+    Snooze,
+    StepFailed,
+    StepMismatch,
+    StepTimedOut,
+    Stopped,
+    Suspended,
+    Throttled,
+)
 from ._resource import Resource
 from ._schedule import ScheduleOptions
 from ._settings import Settings
@@ -67,6 +80,7 @@ __all__ = [
     "Duration",
     "ErrorInfo",
     "Event",
+    "FailedJob",
     "GroupedJob",
     "InvalidArgument",
     "Job",
@@ -93,11 +107,14 @@ __all__ = [
     "ScheduleOptions",
     "Settings",
     "Signalled",
+    "SignalledHandle",
     "Snooze",
     "StepFailed",
     "StepHandle",
     "StepInfo",
     "StepMismatch",
+    "StepOptions",
+    "StepTimedOut",
     "StopReason",
     "Stopped",
     "Suspended",

@@ -12,7 +12,7 @@ from typing_extensions import Unpack
 from . import _json, _unset
 from ._client import Client
 from ._context import Context, current
-from ._errors import InvalidArgument
+from ._errors import DecodeError, InvalidArgument
 from ._groups import GroupedJob, GroupHandler
 from ._handler import Handler
 from ._handles import JobHandle
@@ -72,8 +72,14 @@ class Job(Generic[P, R]):
         data, unset = self._handler.encode(args, kwargs)
         payload = build_payload(data, _json.CONTENT_TYPE, bool(self._options.get("compress")))
         job: NewJob[R] = NewJob._from_template(self._template, payload, self._handler.result_type)
+        job._handler = self._handler
         if unset:
             job._spec.metadata[_unset.KEY] = unset
+        if isinstance(hook := self._options.get("on_failure"), Job):
+            try:
+                hook._handler.decode(data)
+            except DecodeError as error:
+                raise InvalidArgument("on_failure", f"{hook.kind} cannot take these arguments: {error}") from None
         return job
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[R]:
@@ -108,30 +114,39 @@ class App(Client):
         self._schedules: dict[str, tuple[NewJob[Any], ScheduleOptions]] = {}
 
     def job(
-        self, kind: str, *, isolate: bool = False, versions: tuple[int, int] | None = None, **options: Unpack[Options]
+        self,
+        kind: str,
+        *,
+        isolate: bool = False,
+        versions: tuple[int, int] | None = None,
+        recheck: bool = True,
+        **options: Unpack[Options],
     ) -> JobDecorator:
         """Defines a job with default options.
 
         With `isolate`, each attempt has a process to itself, which is killed when the attempt times out.
         `versions` is the range of schema versions that the handler accepts (default: 1 to `version`). If several
         handlers of a kind accept a job's version, the one whose range ends first runs the job.
+        `recheck=False` declares that the handler's background tasks and threads never lead to a step while it waits.
         """
         build_spec(kind, options)
 
         def define(function: Callable[..., Any], /) -> Job[Any, Any]:
             accepted = versions or (1, options.get("version") or 1)
-            handler = self._register(Handler(kind, function, raw=False, isolate=isolate, versions=accepted))
-            return Job(self, handler, options)
+            handler = Handler(kind, function, raw=False, isolate=isolate, versions=accepted, recheck=recheck)
+            job: Job[Any, Any] = Job(self, self._register(handler), options)
+            handler.prepare = job.prepare
+            return job
 
         return define
 
     def raw_handler(
-        self, kind: str, *, isolate: bool = False, versions: tuple[int, int] | None = None
+        self, kind: str, *, isolate: bool = False, versions: tuple[int, int] | None = None, recheck: bool = True
     ) -> Callable[[RawHandler], RawHandler]:
         """Registers `handler(context)` for payloads of any format. The kind `*` matches all other kinds."""
 
         def define(function: RawHandler) -> RawHandler:
-            self._register(Handler(kind, function, raw=True, isolate=isolate, versions=versions))
+            self._register(Handler(kind, function, raw=True, isolate=isolate, versions=versions, recheck=recheck))
             return function
 
         return define

@@ -12,8 +12,8 @@ from typing_extensions import Self, Unpack
 from . import _producer, _tracing
 from . import _values as check
 from ._connection import Connection
-from ._errors import BulkEnqueueError, ClusterError
-from ._handles import BatchHandle, JobHandle, WorkflowHandle, describe
+from ._errors import BulkEnqueueError, ClusterError, InvalidArgument, lacks_feature, needs_level_6
+from ._handles import BatchHandle, JobHandle, SignalledHandle, WorkflowHandle, describe
 from ._info import JobInfo, JobState, Published, ScheduleInfo, schedule_info
 from ._ops import Op, awaitable, blocking
 from ._options import NewJob, Options, R, build_payload, build_spec, enum_choices, forbid
@@ -80,6 +80,8 @@ class Client:
     def _enqueue(self, job: NewJob[R]) -> Op[JobHandle[R]]:
         """Enqueues a job. When this returns, a majority of the nodes has synced the job to disk."""
         spec = self._connection.prepare(job)
+        if spec.HasField("on_failure"):
+            yield from self._connection.check_hooks((spec,))
         with _tracing.send((spec,)):
             return self._handle(job, (yield from _producer.enqueue_one(self._connection, spec)))
 
@@ -90,6 +92,7 @@ class Client:
         """
         listed = check.items("jobs", jobs, 2**31)
         specs = [self._connection.prepare(job) for job in listed]
+        yield from self._connection.check_hooks(specs)
         outcomes: Sequence[pb.Enqueued | ClusterError]
         with _tracing.send(specs):
             if atomic and specs:
@@ -105,6 +108,29 @@ class Client:
                 raise BulkEnqueueError(f"{len(errors)} of {len(results)} jobs failed; the first: {errors[0]}", results)
         return [result for result in results if isinstance(result, JobHandle)]
 
+    def _signal_with_start(
+        self, job: NewJob[R], name: str, payload: object = None, *, signal_id: str | None = None
+    ) -> Op[SignalledHandle[R]]:
+        """Sends a signal to the job that holds the unique key of `job`, and enqueues `job` with it if none does."""
+        if not forbid("job", check.instance("job", job, NewJob)._spec, "id", "key", "batch").HasField("unique"):
+            raise InvalidArgument("job", "needs the option unique, whose key identifies the job to signal")
+        request = pb.SignalWithStartRequest(
+            name=check.text("name", name, 128, 1),
+            payload=build_payload(payload),
+            signal_id=check.new_id() if signal_id is None else check.text("signal_id", signal_id, 256, 1),
+        )
+        connection, tenant = self._connection, job._spec.tenant
+        request.job.CopyFrom(connection.prepare(job, request.signal_id))
+        connection.codec(tenant, "").for_signal(name).encrypt_payload(request.payload, request.signal_id)
+        try:
+            with _tracing.send((request.job,)):
+                response = yield from connection.call(request, pb.SignalWithStartResponse, tenant)
+        except ClusterError as error:
+            if lacks_feature(error):
+                raise needs_level_6("signal_with_start") from None
+            raise
+        return SignalledHandle(connection, response.job_id, not response.started, tenant, job._result_type)
+
     def _list_jobs(
         self,
         *,
@@ -114,6 +140,7 @@ class Client:
         tag: str = "",
         batch: str = "",
         parent: str = "",
+        unread_signals: bool = False,
         limit: int = 100,
     ) -> Op[list[JobInfo]]:
         """Returns up to `limit` matching jobs: unfinished jobs first, and the newest first within each group."""
@@ -125,11 +152,15 @@ class Client:
             tag=check.text("tag", tag, 1_024),
             batch=batch and check.identifier("batch", batch),
             parent=parent and check.identifier("parent", parent),
+            unread_signals=check.flag("unread_signals", unread_signals),
         )
         jobs: list[JobInfo] = []
         while len(jobs) < limit:
             request.page_size = min(limit - len(jobs), 1_000)
             response = yield from self._connection.call(request, pb.ListJobsResponse)
+            # A node of release 0.4 ignores the filter.
+            if unread_signals and not all(job.unread_signals for job in response.jobs):
+                raise needs_level_6("unread_signals")
             jobs += (describe(self._connection, job) for job in response.jobs)
             request.page_token = response.next_page_token
             if not request.page_token:
@@ -152,7 +183,9 @@ class Client:
         request = workflows_pb2.RunWorkflowRequest(id=workflow_id, name=workflow.name)
         for name, (job, parents) in workflow._jobs.items():
             request.jobs.add(name=name, job=self._connection.prepare(job, f"{workflow_id}/{name}"), after=parents)
-        with _tracing.send([member.job for member in request.jobs]):
+        specs = [member.job for member in request.jobs]
+        yield from self._connection.check_hooks(specs)
+        with _tracing.send(specs):
             _producer.check_size("workflow", len(request.jobs), request.ByteSize())
             response = yield from self._connection.call(request, workflows_pb2.RunWorkflowResponse)
         # A generated id can only have matched a retry of this call.
@@ -178,7 +211,7 @@ class Client:
         for field, job in (("on_success", on_success), ("on_complete", on_complete), ("on_failure", on_failure)):
             if job is not None:
                 spec = self._connection.prepare(job, request.id)
-                forbid(field, spec, "id", "key", "run_at", "on_cancel", "unique", "batch", "wait_for")
+                forbid(field, spec, "id", "key", "run_at", "on_cancel", "on_failure", "unique", "batch", "wait_for")
                 callbacks.append(getattr(request, field))
                 callbacks[-1].CopyFrom(spec)
         with _tracing.send(callbacks):
@@ -215,7 +248,7 @@ class Client:
         self, name: str, *, event: str, kind: str, filter: Mapping[str, str] | None = None, **options: Unpack[Options]
     ) -> Op[None]:
         """Creates or replaces a rule that enqueues a job of `kind` with the payload of each matching event."""
-        forbidden = ("id", "key", "run_at", "on_cancel", "batch", "wait_for", "compress")
+        forbidden = ("id", "key", "run_at", "on_cancel", "on_failure", "batch", "wait_for", "compress")
         rule = events_pb2.EventRule(
             name=check.name("name", name),
             event=check.name("event", event),
@@ -233,6 +266,7 @@ class Client:
         """Creates or replaces a schedule. A paused schedule stays paused."""
         schedule = build_schedule(name, job, options)
         schedule.job.CopyFrom(self._connection.prepare(job, name))
+        yield from self._connection.check_hooks((schedule.job,))
         request = schedules_pb2.UpdateScheduleRequest(schedule=schedule, create_missing=True)
         return schedule_info((yield from self._connection.call(request, schedules_pb2.UpdateScheduleResponse)).schedule)
 
@@ -274,6 +308,7 @@ class Client:
 
     enqueue, aenqueue = blocking(_enqueue), awaitable(_enqueue)
     enqueue_many, aenqueue_many = blocking(_enqueue_many), awaitable(_enqueue_many)
+    signal_with_start, asignal_with_start = blocking(_signal_with_start), awaitable(_signal_with_start)
     list_jobs, alist_jobs = blocking(_list_jobs), awaitable(_list_jobs)
     cancel_jobs, acancel_jobs = blocking(_cancel_jobs), awaitable(_cancel_jobs)
     run_workflow, arun_workflow = blocking(_run_workflow), awaitable(_run_workflow)

@@ -6,9 +6,9 @@ import sys
 import threading
 from typing import TYPE_CHECKING
 
+from ._branches import current_task
 from ._outcomes import Retry, Snooze, StepFailed, Throttled
 from ._proto import jobs_pb2 as pb
-from ._suspension import current_task
 
 if TYPE_CHECKING:
     from ._context import Context
@@ -62,5 +62,4 @@ class Failure:
         is_propagating = (task := self._task) is not None and task.done()
         if not has_received and is_propagating and branch is not self._context._task:
             return False
-        # A function that has failed in this run has no position, and is later than every replayed step.
         return position is None or all(0 < failed.position < position for failed in self._records)

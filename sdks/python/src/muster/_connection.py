@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import functools
+import math
 import os
+import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 import grpc
@@ -14,10 +16,11 @@ from google.protobuf.message import Message
 from . import _status, _unset
 from . import _values as check
 from ._codec import Codec
-from ._errors import InvalidArgument
+from ._errors import InvalidArgument, NotDone, needs_level_6
 from ._nodes import Nodes, backoff
 from ._ops import Call, Op
-from ._options import NewJob
+from ._options import NewJob, with_hooks
+from ._proto import admin_pb2
 from ._proto import jobs_pb2 as pb
 from ._settings import Config, Settings
 from ._status import Failure, Verdict
@@ -31,6 +34,7 @@ _SELF_IDENTIFYING = (
     "KeepStep",
     "OpenSteps",
     "SignalJob",
+    "SignalWithStart",
     "ConfirmStart",
     "ExtendBatch",
     "FetchJobs",
@@ -39,6 +43,8 @@ _SELF_IDENTIFYING = (
 )
 # A large request gets more time: resending it too early would congest the link that it is waiting for.
 _SLOWEST_BYTES_PER_SECOND = 400_000
+_OLD_VERSION = re.compile(r"0\.[0-4]\.")
+_VERSION_CHECK_SECONDS = 10
 # Channels inherited through fork. Closing them would disturb the parent's connections, so they are never released.
 _inherited: list[Nodes] = []
 
@@ -73,6 +79,8 @@ class Connection:
         if self._nodes and self._nodes[0] != os.getpid():
             _inherited.append(self._nodes[1])
         self._nodes = None
+        # The time until which the cluster is known not to ignore `on_failure`.
+        self._hooks_checked_until = 0.0
 
     @property
     def config(self) -> Config:
@@ -104,7 +112,11 @@ class Connection:
             distinction = spec.id = spec.id or check.new_id()
             spec.nonce = int.from_bytes(os.urandom(8), "little") or 1
         tenant = spec.tenant or tenant
-        for part in (spec, spec.on_cancel) if spec.HasField("on_cancel") else (spec,):
+        if spec.HasField("on_failure") and not spec.on_failure.HasField("payload"):
+            spec.on_failure.payload.CopyFrom(spec.payload)
+            if _unset.KEY in spec.metadata:
+                spec.on_failure.metadata[_unset.KEY] = spec.metadata[_unset.KEY]
+        for part in with_hooks(spec):
             unset = part.metadata.pop(_unset.KEY) if _unset.KEY in part.metadata else ""
             if self.enqueue_hooks:
                 metadata = dict(part.metadata)
@@ -120,6 +132,25 @@ class Connection:
                     _unset.attach(part, unset, encrypt, self.config.unset_in_payload)
                 codec.encrypt_payload(part.payload, call)
         return spec
+
+    def check_hooks(self, specs: Iterable[pb.JobSpec]) -> Op[None]:
+        """Rejects jobs with `on_failure` if the cluster could ignore it, as the nodes of release 0.4 do."""
+        if not any(spec.HasField("on_failure") for spec in specs):
+            return
+        if self.intercept or time.monotonic() < self._hooks_checked_until:
+            return
+        try:
+            upgrade = yield from self.call(admin_pb2.GetUpgradeRequest(), admin_pb2.GetUpgradeResponse)
+            is_supported, valid_for = upgrade.level >= 6, math.inf
+        except NotDone as error:
+            if error.code not in ("PERMISSION_DENIED", "UNIMPLEMENTED"):
+                raise
+            # The key may not read the level. A newer node rejects the option itself if the level is too low.
+            status = yield from self.call(admin_pb2.GetStatusRequest(), admin_pb2.GetStatusResponse)
+            is_supported, valid_for = not _OLD_VERSION.match(status.version), _VERSION_CHECK_SECONDS
+        if not is_supported:
+            raise needs_level_6("on_failure")
+        self._hooks_checked_until = time.monotonic() + valid_for
 
     def call(self, request: Message, response: type[M], tenant: str | None = None, wait: float = 0) -> Op[M]:
         """Makes a unary call. `wait` is how long the node may hold the call open, as in `WaitJob`."""
@@ -142,7 +173,8 @@ class Connection:
         if self.intercept:
             return (yield from self.intercept(request, tenant)), False
         nodes, name = self.nodes, type(request).__name__
-        writes = not name.startswith(_READS)
+        # `OpenSteps` only waits if it has no steps.
+        writes = not name.startswith(_READS) and not (wait and name == "OpenStepsRequest")
         identified = writes and not name.startswith(_SELF_IDENTIFYING)
         metadata = (("muster-request-id", check.new_id()),) if identified else ()
         if name == "EnqueueManyRequest":

@@ -3,37 +3,46 @@
 from __future__ import annotations
 
 import asyncio
-import contextvars
 import inspect
 import logging
 import math
 import numbers
 import threading
 import time
+import weakref
 from collections.abc import Awaitable, Callable, Iterable
 from datetime import date
 from datetime import time as time_of_day
 from decimal import Decimal
-from typing import Any, Literal, Protocol, TypeAlias, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, Protocol, TypeAlias, TypeVar, cast, overload
 from uuid import UUID
+
+from typing_extensions import Unpack
 
 from . import _json, _producer, _roundtrip, _tracing, _unset
 from . import _values as check
+from ._branches import CURRENT, enclosing_steps
 from ._capacity import call_with_capacity, capacity_delay
 from ._checkpoints import CheckpointGuard
 from ._codec import Codec
 from ._connection import Connection
-from ._errors import ClusterError, DecryptionError, InvalidArgument, MusterError
+from ._continuation import continuation
+from ._errors import ClusterError, DecryptionError, InvalidArgument, MusterError, needs_level_6
+from ._failed_job import FailedJob, failed_job
+from ._functions import FunctionStep, StepOptions, TextStepOptions
 from ._handles import JobHandle
 from ._info import Event, Parent, error_info, job_state
 from ._notes import Notes
 from ._ops import Op, arun, awaitable, blocking, run
 from ._options import REPLAY_KEY, NewJob, forbid, is_debug
-from ._outcomes import SNOOZE_DELAY, CheckpointTooLarge, ChildRefused, Stopped
+from ._outcomes import SNOOZE_DELAY, CheckpointTooLarge, ChildRefused, StepNotKept, Stopped
 from ._proto import batches_pb2, jobs_pb2, workers_pb2
 from ._steps import Steps
 from ._values import Duration
 from ._waits import Waits
+
+if TYPE_CHECKING:
+    from ._handler import Handler
 
 T = TypeVar("T")
 
@@ -46,8 +55,6 @@ _Text: TypeAlias = Decimal | UUID | date | time_of_day
 _CHECKPOINT_BYTES_MAX = 64 << 10
 
 _STEPS_LOCK = threading.RLock()
-
-CURRENT: contextvars.ContextVar[Context | None] = contextvars.ContextVar("muster_job", default=None)
 
 
 def current() -> Context:
@@ -66,6 +73,14 @@ def _count(field: str, value: float) -> int:
 class NoteSink(Protocol):
     #: Whether other attempts can run alongside the sink's attempts.
     is_shared: bool
+    #: The longest time for which a waiting run keeps its slot.
+    linger_max: float
+
+    @property
+    def has_free_slot(self) -> bool: ...
+
+    @property
+    def is_draining(self) -> bool: ...
 
     def record(self, context: Context, change: Callable[[Notes], None], flush: bool = False) -> None: ...
 
@@ -80,6 +95,11 @@ class Context(Waits):
     _thread = 0
     # The task of an async handler, until the handler exits.
     _task: asyncio.Task[Any] | None = None
+    # The tasks that it has created outside step functions, and the task factory that records them.
+    _spawned: weakref.WeakSet[asyncio.Task[Any]] | None = None
+    _task_factory: object = None
+    # Set before the handler and its middleware are called.
+    _handler: Handler
 
     def __init__(self, job: workers_pb2.LeasedJob, connection: Connection, sink: NoteSink) -> None:
         self._job = job
@@ -95,7 +115,7 @@ class Context(Waits):
     @property
     def stop_reason(self) -> StopReason | None:
         """Why the attempt must stop, or `None`. A timeout appears as `lease_lost`."""
-        if (reason := self._stop_reason) and not self._steps.enclosing_steps():
+        if (reason := self._stop_reason) and not enclosing_steps(self):
             self._steps.latch.observe()
         return reason
 
@@ -132,6 +152,11 @@ class Context(Waits):
     @property
     def max_attempts(self) -> int:
         return self._job.max_attempts
+
+    @property
+    def generation(self) -> int:
+        """The number of times that the job has continued with `continue_with`."""
+        return self._job.generation
 
     @property
     def fence(self) -> int:
@@ -210,6 +235,17 @@ class Context(Waits):
         return Event(event.name, event.id, *self._codec.for_event(event.name).read_payload(event.payload))
 
     @property
+    def failed_job(self) -> FailedJob | None:
+        """In an `on_failure` job, the job that did not succeed. `None` in any other job."""
+        if not self._job.HasField("failed_job"):
+            return None
+        return failed_job(self._job.failed_job, self._connection.codec(self.tenant, self._job.failed_job.kind))
+
+    @property
+    def _has_level_6(self) -> bool:
+        return self._job.feature_level >= 6
+
+    @property
     def _codec(self) -> Codec:
         return self._connection.codec(self._job.tenant, self._job.kind)
 
@@ -222,9 +258,16 @@ class Context(Waits):
 
     def _raise_if_suspended(self) -> None:
         if self._step_state:
-            if error := self._step_state.suspension.error:
+            if error := self._step_state.driver.error:
                 raise error from None
-            self._step_state.suspension.raise_if_decided()
+            self._step_state.driver.raise_if_suspended()
+
+    def _prepare(self, job: NewJob[Any], distinction: str | None) -> jobs_pb2.JobSpec:
+        """Prepares a job that this attempt creates."""
+        spec = self._connection.prepare(job, distinction, self.tenant)
+        if spec.HasField("on_failure") and not self._has_level_6:
+            raise needs_level_6("on_failure")
+        return spec
 
     def _read_payload(self) -> tuple[bytes, str]:
         if self._payload is None:
@@ -237,7 +280,7 @@ class Context(Waits):
         if self._wakeup:
             self._wakeup.set()
         if self._step_state:
-            self._step_state.suspension.wake()
+            self._step_state.driver.wake()
 
     def raise_if_stopped(self) -> None:
         """Raises `Stopped` if the job was cancelled, its lease was lost, or the worker is shutting down."""
@@ -276,7 +319,10 @@ class Context(Waits):
         """
         if self._job.timeline and self._steps.is_replaying:
             return self.heartbeat()
-        line = jobs_pb2.LogLine(text=self._codec.encrypt_text(str(text)))
+        self._write_log(str(text))
+
+    def _write_log(self, text: str) -> None:
+        line = jobs_pb2.LogLine(text=self._codec.encrypt_text(text))
         line.at.FromNanoseconds(time.time_ns())
         self._sink.record(self, lambda notes: notes.add_line(line))
 
@@ -301,82 +347,101 @@ class Context(Waits):
         return state
 
     @overload
-    def step(self, name: str, function: Callable[[], _Text], *, record_errors: bool = False) -> str: ...
+    def step(self, name: str, function: Callable[[], _Text], **options: Unpack[TextStepOptions]) -> str: ...
 
     @overload
-    def step(self, name: str, function: Callable[[], T], *, type: Any = Any, record_errors: bool = False) -> T: ...
+    def step(self, name: str, function: Callable[[], T], **options: Unpack[StepOptions]) -> T: ...
 
-    def step(self, name: str, function: Callable[[], Any], *, type: Any = Any, record_errors: bool = False) -> Any:
+    def step(self, name: str, function: Callable[[], Any], **options: Unpack[StepOptions]) -> Any:
         """Runs `function` unless an earlier attempt completed this step, and stores its result durably.
 
         The result is returned as decoded from JSON, so that every attempt sees the same value. Pass `type` to
         convert it to a dataclass or another annotated type. Each step of an attempt needs its own name.
 
-        With `record_errors`, an exception is stored too, and this call and all its replays raise `StepFailed`.
-        `Retry`, `Snooze` and `Throttled` are never stored.
+        With `record_errors`, an exception other than `Retry` is stored too, and this call and all its replays raise
+        `StepFailed`. With `attempts`, the function is tried that many times first, and the job suspends for the
+        `backoff` in between. `Snooze` and `Throttled` are never stored.
         """
-        steps = self._steps
-        with steps.using((check.text("name", name, 128, 1), 0), jobs_pb2.STEP_TYPE_FUNCTION) as is_new:
-            if is_new:
+        step = FunctionStep(self, name, options, is_blocking=True)
+        with self._steps.using(step.key, jobs_pb2.STEP_TYPE_FUNCTION):
+            while not step.is_stored:
+                run(step.skip_failed_tries())
                 self.raise_if_stopped()
-                with steps.running_function(name):
+                with step.running():
                     try:
-                        result = function()
+                        with step.in_function():
+                            result = function()
                     except Exception as error:
-                        if not (record_errors and steps.is_recordable(error)):
+                        if not step.is_recordable(error):
                             raise
-                        run(steps.keep_error(name, error))
+                        run(step.keep_error(error))
                     else:
-                        run(steps.keep_result(name, result, type))
-            if name in steps.results:
-                return steps.result(name, type)
-        steps.raise_failure([steps.records[name, 0]])
+                        run(step.keep_result(result))
+            if step.has_result:
+                return step.result()
+        step.raise_failure()
 
     @overload
     async def astep(
-        self, name: str, function: Callable[[], _Text | Awaitable[_Text]], *, record_errors: bool = False
+        self, name: str, function: Callable[[], _Text | Awaitable[_Text]], **options: Unpack[TextStepOptions]
     ) -> str: ...
 
     @overload
-    async def astep(
-        self, name: str, function: Callable[[], Awaitable[T]], *, type: Any = Any, record_errors: bool = False
-    ) -> T: ...
+    async def astep(self, name: str, function: Callable[[], Awaitable[T]], **options: Unpack[StepOptions]) -> T: ...
 
     @overload
-    async def astep(
-        self, name: str, function: Callable[[], T], *, type: Any = Any, record_errors: bool = False
-    ) -> T: ...
+    async def astep(self, name: str, function: Callable[[], T], **options: Unpack[StepOptions]) -> T: ...
 
-    async def astep(
-        self, name: str, function: Callable[[], Any], *, type: Any = Any, record_errors: bool = False
-    ) -> Any:
-        """The async variant of `step`. It calls `function` on the event loop, and awaits the result if it can."""
-        steps = self._steps
-        with steps.using((check.text("name", name, 128, 1), 0), jobs_pb2.STEP_TYPE_FUNCTION) as is_new:
-            if is_new:
-                if stopped := steps.latch.reject((name, 0)):
+    async def astep(self, name: str, function: Callable[[], Any], **options: Unpack[StepOptions]) -> Any:
+        """The async variant of `step`. It calls `function` on the event loop, and awaits the result if it can.
+
+        A try that exceeds `timeout` is cancelled, and fails with `StepTimedOut`.
+        """
+        steps, step = self._steps, FunctionStep(self, name, options, is_blocking=False)
+        with steps.using(step.key, jobs_pb2.STEP_TYPE_FUNCTION):
+            while not step.is_stored:
+                await arun(step.skip_failed_tries())
+                if stopped := steps.latch.reject(step.key):
                     # A loop that retries the step must not block the event loop.
                     await asyncio.sleep(0)
                     raise stopped
-                with steps.running_function(name):
+                with step.running():
                     try:
-                        result = function()
-                        if inspect.isawaitable(result):
-                            result = await result
+                        with step.in_function():
+                            result = function()
+                            if inspect.isawaitable(result):
+                                result = await step.within_timeout(result)
                     except Exception as error:
-                        if not (record_errors and steps.is_recordable(error)):
+                        if not step.is_recordable(error):
                             raise
-                        await arun(steps.keep_error(name, error))
+                        await arun(step.keep_error(error))
                     else:
-                        await steps.akeep_result(name, result, type)
-            if name in steps.results:
-                return steps.result(name, type)
-        steps.raise_failure([steps.records[name, 0]])
+                        await step.akeep_result(result)
+            await arun(steps.driver.wait([step.key], 1))
+            if step.has_result:
+                return step.result()
+        step.raise_failure()
+
+    def continue_with(self, /, *args: Any, **kwargs: Any) -> NoReturn:
+        """Ends this run, and starts the job again with these arguments, its unread signals and no steps.
+
+        Instead of arguments, it also accepts a `NewJob` of the same kind, whose payload and version it uses.
+        """
+        steps = self._steps
+        steps.driver.note_call()
+        if reason := steps.why_cannot_wait():
+            raise StepNotKept(f"continue_with ends the run like a wait, but {reason}")
+        if steps.continuation is None:
+            continued = continuation(self, args, kwargs)
+            # A signal that another branch receives later is not part of the new arguments.
+            steps.add_read_signals(continued)
+            steps.continuation = continued
+        steps.driver.end_with_continuation()
 
     def on_success(self, job: NewJob[Any]) -> None:
         """Enqueues a child job atomically with this attempt's success, and not at all if the attempt fails."""
         try:
-            spec = forbid("child", self._connection.prepare(job, check.new_id(), self.tenant), "id", "key")
+            spec = forbid("child", self._prepare(job, check.new_id()), "id", "key")
             with _tracing.send((spec,)):
                 _producer.check_size("children", len(self._children) + 1, self._children_bytes + spec.ByteSize())
         except InvalidArgument as error:
@@ -384,13 +449,13 @@ class Context(Waits):
         self._children.append(spec)
         self._children_bytes += spec.ByteSize()
         if steps := self._step_state:
-            steps.with_follow_ups += steps.enclosing_steps()
+            steps.with_follow_ups += enclosing_steps(self)
         if guard := self._checkpoint_guard:
             guard.has_follow_up = True
 
     def _extend_batch(self, jobs: Iterable[NewJob[Any]]) -> Op[list[JobHandle[Any]]]:
         """Adds jobs to this job's batch immediately. They remain if the attempt fails, so give them a `key`."""
-        specs = [self._connection.prepare(job, None, self.tenant) for job in jobs]
+        specs = [self._prepare(job, None) for job in jobs]
         if not specs:
             return []
         with _tracing.send(specs):

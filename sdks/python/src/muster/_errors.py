@@ -67,6 +67,11 @@ class OutcomeUnknown(ClusterError):
 NEEDS_DURABLE_FUNCTIONS = "durable functions need release 0.4 on every node, followed by `muster cluster upgrade`"
 
 
+def needs_level_6(feature: str) -> NotDone:
+    message = f"{feature} needs release 0.5 on every node, followed by `muster cluster upgrade`"
+    return NotDone(message, "UNIMPLEMENTED", "CALL_UNSUPPORTED")
+
+
 def lacks_feature(error: ClusterError) -> bool:
     """Returns whether the node's release or the cluster's feature level is too old for the call."""
     # A feature level that is too low has no reason of its own.

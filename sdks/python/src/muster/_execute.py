@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import threading
 import traceback
@@ -12,9 +11,10 @@ from typing import Any
 from . import _results, _tracing
 from . import _values as check
 from ._app import App
+from ._branches import CURRENT
 from ._compensation import step_failures
-from ._context import CURRENT, Context
-from ._errors import InvalidArgument
+from ._context import Context
+from ._errors import InvalidArgument, needs_level_6
 from ._handler import Handler
 from ._logs import DEBUG_LEVEL
 from ._ops import arun, run
@@ -31,6 +31,7 @@ from ._outcomes import (
     unwrap,
 )
 from ._proto import workers_pb2 as pb
+from ._tasks import has_unfinished_tasks, record_tasks
 
 # The limit on a result, after encryption.
 _RESULT_BYTES_MAX = 256 << 10
@@ -50,7 +51,7 @@ def _debugged(span: contextlib.AbstractContextManager[object]) -> Iterator[None]
 
 def execute(app: App, handler: Handler, context: Context) -> Any:
     """Raises `Suspended` if the job is suspended, even if the handler or a middleware has caught that exception."""
-    token, context._thread = CURRENT.set(context), threading.get_ident()
+    token, context._thread, context._handler = CURRENT.set(context), threading.get_ident(), handler
     try:
         with _observed(context):
             if not app._middleware:
@@ -64,16 +65,27 @@ def execute(app: App, handler: Handler, context: Context) -> Any:
 
 def _call(handler: Handler, context: Context) -> Any:
     try:
-        result = handler.call(context)
+        try:
+            result = handler.call(context)
+        except BaseException as error:
+            if not _is_continued(context, error):
+                raise
+            result = None
         if context._step_state:
             run(context._step_state.finish())
         return result
     except BaseException as error:
         if context._step_state and _needs_drain(context, error):
-            run(context._step_state.suspension.drain())
+            run(context._step_state.driver.exit(has_failed=True))
         raise
     finally:
         context._raise_if_suspended()
+
+
+def _is_continued(context: Context, error: BaseException) -> bool:
+    """After `continue_with`, every exit of the handler counts as a return."""
+    steps = context._step_state
+    return steps is not None and steps.continuation is not None and not isinstance(error, GeneratorExit)
 
 
 def _needs_drain(context: Context, error: BaseException) -> bool:
@@ -81,25 +93,31 @@ def _needs_drain(context: Context, error: BaseException) -> bool:
 
 
 async def aexecute(app: App, handler: Handler, context: Context) -> Any:
-    token, context._thread = CURRENT.set(context), threading.get_ident()
+    token, context._thread, context._handler = CURRENT.set(context), threading.get_ident(), handler
     try:
         with _observed(context), contextlib.ExitStack() as stack:
             if app._middleware:
                 _enter_middleware(app, context, stack)
-            context._task = asyncio.current_task()
+            record_tasks(context)
             try:
-                result = await handler.call(context)
-                if context._step_state:
-                    await arun(context._step_state.finish())
+                try:
+                    result = await handler.call(context)
+                except BaseException as error:
+                    if not _is_continued(context, error):
+                        raise
+                    result = None
+                # A task that has not started yet may contain the run's first step.
+                if context._step_state or (context._spawned and has_unfinished_tasks(context)):
+                    await arun(context._steps.finish())
                 return result
             except BaseException as error:
                 if context._step_state and _needs_drain(context, error):
-                    await arun(context._step_state.suspension.drain())
+                    await arun(context._step_state.driver.exit(has_failed=True))
                 raise
             finally:
-                context._task = None
                 if context._step_state:
-                    context._step_state.suspension.stop_unwind_timer()
+                    context._step_state.driver.close()
+                context._task = None
                 context._raise_if_suspended()
     finally:
         CURRENT.reset(token)
@@ -126,15 +144,28 @@ def encode_result(context: Context, result: Any, kind: str, annotation: Any) -> 
 
 def success_report(handler: Handler, context: Context, result: Any) -> pb.AttemptReport:
     """Raises a `Permanent` error if the result cannot be stored, or `Stopped` if a stop has reached a step."""
-    if context._step_state:
-        context._step_state.latch.raise_if_set()
     report = pb.AttemptReport(job_id=context.id, fence=context.fence)
+    if steps := context._step_state:
+        steps.latch.raise_if_set()
+        if steps.continuation is not None:
+            if not context._has_level_6:
+                raise needs_level_6("continue_with")
+            report.continued.CopyFrom(steps.continuation)
+            report.continued.children.extend(context._children)
+            return report
     report.succeeded.SetInParent()
     if data := encode_result(context, result, handler.kind, handler.result_type):
         report.succeeded.result = data
     if context._children:
         report.succeeded.children.extend(context._children)
+    if steps or context._job.timeline:
+        context._steps.add_read_signals(report.succeeded)
     return report
+
+
+def is_completion(report: pb.AttemptReport) -> bool:
+    """Returns whether the handler has done all of its work, so that a stop does not replace the report."""
+    return report.HasField("succeeded") or report.HasField("continued")
 
 
 def _stack_trace(exception: BaseException) -> str:
@@ -148,8 +179,8 @@ def _stack_trace(exception: BaseException) -> str:
 def failure_report(context: Context, exception: BaseException) -> pb.AttemptReport:
     exception = unwrap(exception)
     steps = context._step_state
-    if steps and steps.suspension.report and isinstance(exception, Suspended):
-        return steps.suspension.report
+    if steps and steps.driver.report and isinstance(exception, Suspended):
+        return steps.driver.report
     error = exception_error(exception, context._codec)
     report = pb.AttemptReport(job_id=context.id, fence=context.fence)
     snooze = exception.after if isinstance(exception, Snooze) else implied_snooze(exception)

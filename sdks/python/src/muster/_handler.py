@@ -12,6 +12,7 @@ from . import _values as check
 from ._annotations import annotations_of, signature_of
 from ._context import Context
 from ._errors import DecodeError, DecryptionError, InvalidArgument
+from ._options import NewJob
 from ._outcomes import Encrypted, InvalidPayload
 
 
@@ -29,12 +30,22 @@ class Handler:
     """A raw handler takes the `Context`. Any other handler takes the fields of the payload as keyword arguments."""
 
     def __init__(
-        self, kind: str, function: Callable[..., Any], *, raw: bool, isolate: bool, versions: tuple[int, int] | None
+        self,
+        kind: str,
+        function: Callable[..., Any],
+        *,
+        raw: bool,
+        isolate: bool,
+        versions: tuple[int, int] | None,
+        recheck: bool,
     ) -> None:
         self.function = check_handler(function)
         self.kind = kind if raw and kind == "*" else check.name("kind", kind)
         self.raw = raw
         self.isolate = check.flag("isolate", isolate)
+        self.recheck = check.flag("recheck", recheck)
+        #: Encodes arguments with the options of the job's definition. A raw handler has none.
+        self.prepare: Callable[..., NewJob[Any]] | None = None
         self.is_async = is_async(function)
         #: If set, this runs the job instead of `function`, as part of a group.
         self.run_in_group: Callable[[Context, dict[str, Any]], Awaitable[Any]] | None = None
@@ -54,7 +65,7 @@ class Handler:
         return annotations_of(self.function)
 
     @cached_property
-    def _model_parameters(self) -> set[str]:
+    def model_parameters(self) -> set[str]:
         return {name for name, hint in self._annotations.items() if name != "return" and _models.models_in(hint)}
 
     def _parameter(self, argument: str) -> str:
@@ -84,9 +95,9 @@ class Handler:
             raise InvalidArgument("arguments", str(error)) from None
         for name, value in kwargs.items():
             _roundtrip.verify(name, value, data, received[name])
-        if not self._model_parameters:
+        if not self.model_parameters:
             return data, ""
-        models = {name: value for name, value in received.items() if self._parameter(name) in self._model_parameters}
+        models = {name: value for name, value in received.items() if self._parameter(name) in self.model_parameters}
         return data, _unset.describe(data, kwargs, models)
 
     def decode(self, data: bytes) -> dict[str, Any]:
@@ -107,7 +118,7 @@ class Handler:
             # Read even for a raw handler, so that it never runs with an unreadable payload.
             payload = context.payload
             arguments = {} if self.raw else self.decode(payload)
-            if arguments and self._model_parameters:
+            if arguments and self.model_parameters:
                 unset = context._job.metadata.get(_unset.KEY, "")
                 _unset.restore(self.kind, payload, arguments, context._codec.decrypt_text(unset))
         except DecodeError as error:

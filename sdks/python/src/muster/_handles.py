@@ -151,12 +151,13 @@ class JobHandle(Generic[R]):
         # A generated id can only have matched a retry of this call.
         return Signalled(response.job_id, response.signal_number, response.existed and signal_id is not None)
 
-    def _redrive(self, *, from_step: str | None = None) -> Op[JobHandle[R]]:
+    def _redrive(self, *, from_step: str | None = None, keep_steps: bool = False) -> Op[JobHandle[R]]:
         """Creates a new job from this dead, cancelled or expired one. A second call returns the same job.
 
         The new job inherits the completed steps, except `from_step` and the steps that were recorded after it.
+        Once the job's `on_failure` job has been enqueued, a job with steps needs `from_step` or `keep_steps`.
         """
-        request = pb.RedriveJobRequest(id=self.id)
+        request = pb.RedriveJobRequest(id=self.id, keep_steps=check.flag("keep_steps", keep_steps))
         if from_step is not None:
             request.from_step = check.text("from_step", from_step, 128, 1)
             # A node of release 0.3, which sends no timeline, would ignore the field and skip the step.
@@ -204,6 +205,17 @@ class JobHandle(Generic[R]):
                 yield await arun(watch.next())
         finally:
             watch.close()
+
+
+class SignalledHandle(JobHandle[R]):
+    """The job that received the signal of `signal_with_start`."""
+
+    __slots__ = ()
+
+    @property
+    def started(self) -> bool:
+        """Whether the call enqueued the job. It is false if the cluster recognised the call as a duplicate."""
+        return not self.existed
 
 
 class _Watch:

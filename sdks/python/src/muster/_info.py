@@ -12,6 +12,7 @@ from ._codec import Codec
 from ._errors import DecodeError, DecryptionError
 from ._proto import batches_pb2, schedules_pb2, workflows_pb2
 from ._proto import jobs_pb2 as pb
+from ._values import to_seconds
 
 JobState: TypeAlias = Literal[
     "scheduled", "blocked", "available", "running", "retrying", "succeeded", "dead", "cancelled", "expired", "unknown"
@@ -112,6 +113,12 @@ class StepInfo:
     event_key: str
     child_id: str
     child_kind: str
+    #: How many seconds the function ran, if the worker reported it.
+    duration: float | None = None
+    #: Whether this is a failed try of a function that the handler ran again.
+    retried: bool = False
+    #: Whether this is a signal that the handler had not received when the job finished.
+    unread: bool = False
 
 
 def step_info(record: pb.StepRecord, codec: Codec) -> StepInfo:
@@ -129,6 +136,9 @@ def step_info(record: pb.StepRecord, codec: Codec) -> StepInfo:
         event_key=record.event_key,
         child_id=record.child_id,
         child_kind=record.child_kind,
+        duration=to_seconds(record.duration) if record.HasField("duration") else None,
+        retried=record.retried,
+        unread=record.unread,
     )
 
 
@@ -177,6 +187,14 @@ class JobInfo:
     content_type: str
     _message: pb.Job = field(repr=False, compare=False)
     _codec: Codec = field(repr=False, compare=False)
+    #: The number of times that the job has continued with new arguments.
+    generation: int = 0
+    #: The number of signals that the job had not read when it finished.
+    unread_signals: int = 0
+    #: The id of the job that received these signals, if any.
+    successor: str = ""
+    #: The id of the job that is enqueued if this job does not succeed.
+    on_failure: str = ""
 
     @property
     def finished(self) -> bool:
@@ -254,6 +272,10 @@ def job_info(job: pb.Job, codec: Codec) -> JobInfo:
         content_type=content_type,
         _message=job,
         _codec=codec,
+        generation=job.generation,
+        unread_signals=job.unread_signals,
+        successor=job.successor,
+        on_failure=job.on_failure,
     )
 
 

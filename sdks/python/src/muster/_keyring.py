@@ -63,10 +63,13 @@ class Keyring:
     def __repr__(self) -> str:
         return f"<Keyring current={self.current!r} keys={list(self._ciphers)}>"
 
+    def _sign(self, data: bytes) -> bytes:
+        return hmac.digest(self._digest_key, data, "sha256")
+
     def _encrypt(self, owner: tuple[str, str, str], distinction: str, plain: bytes) -> tuple[bytes, int]:
         """Returns the ciphertext and a digest. `owner` is the purpose, tenant and kind that it is bound to."""
         associated = _framed(*owner)
-        mac = hmac.digest(self._digest_key, associated + _framed(distinction) + plain, "sha256")
+        mac = self._sign(associated + _framed(distinction) + plain)
         nonce = hmac.digest(self._nonce_key, mac, "sha256")[:_NONCE_BYTES]
         digest = int.from_bytes(mac[_NONCE_BYTES : _NONCE_BYTES + 8], "little") or 1
         return nonce + self._ciphers[self.current].encrypt(nonce, plain, associated), digest

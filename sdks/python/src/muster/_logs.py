@@ -7,7 +7,8 @@ import logging
 import threading
 from collections.abc import Iterator
 
-from ._context import CURRENT, Context
+from ._branches import CURRENT
+from ._context import Context
 
 
 class LogCapture(logging.Handler):

@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
+import random
 import re
 import uuid
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
-from typing import Any, Generic, Literal, TypeAlias, TypedDict
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeAlias, TypedDict
 
 from typing_extensions import TypeVar, Unpack
 
 from . import _compression, _json, _roundtrip, _unset
 from . import _values as check
+from ._branches import CURRENT
 from ._errors import InvalidArgument
 from ._proto import jobs_pb2 as pb
 from ._values import MONTH, Duration
+
+if TYPE_CHECKING:
+    from ._app import Job
+    from ._handler import Handler
 
 R = TypeVar("R", default=Any)
 
@@ -24,6 +30,8 @@ PAYLOAD_BYTES_MAX = 16 << 20
 #: The metadata entry with the id of the job that a replay repeats.
 REPLAY_KEY = "muster-replay-of"
 _DEBUG_KEY = "muster-debug"
+# Handlers may depend on the state of the shared generator.
+_JITTER = random.SystemRandom()
 _LIMIT_KEY = re.compile(r"[!-)+-~]{1,128}")
 
 
@@ -69,6 +77,21 @@ class Backoff:
             raise check.invalid("backoff.delays", delays, "1 to 100 delays")
         durations = [check.duration(f"backoff.delays[{at}]", delay, 0, MONTH) for at, delay in enumerate(listed)]
         return cls(pb.Backoff(list=pb.ListBackoff(delays=durations)))
+
+    def _delay(self, failures: int) -> float:
+        """Returns the delay after this many failed tries of a step."""
+        message = self._message
+        if message.HasField("fixed"):
+            return check.to_seconds(message.fixed.delay)
+        if message.HasField("list"):
+            return check.to_seconds(message.list.delays[min(failures, len(message.list.delays)) - 1])
+        policy = message.linear if message.HasField("linear") else message.exponential
+        base = check.to_seconds(policy.base)
+        cap = check.to_seconds(policy.cap) if policy.HasField("cap") else max(base, 3_600)
+        if message.HasField("linear"):
+            return min(base * failures, cap)
+        jitter = message.exponential.jitter_percent / 100
+        return min(base * 2.0 ** (failures - 1), cap) * _JITTER.uniform(1 - jitter, 1 + jitter)
 
     @staticmethod
     def _range(base: Duration, cap: Duration | None) -> dict[str, Any]:
@@ -155,6 +178,8 @@ class Options(TypedDict, total=False):
     strict_order: bool | None
     unique: Unique | None
     on_cancel: NewJob[Any] | None
+    #: A definition or the name of a kind receives this job's arguments.
+    on_failure: NewJob[Any] | Job[..., Any] | str | None
     batch: str | uuid.UUID | None
     wait_for: WaitFor | None
     compress: bool | None
@@ -178,8 +203,22 @@ def _tags(field: str, value: Sequence[str]) -> list[str]:
     return tags
 
 
-def _on_cancel(field: str, value: NewJob[Any]) -> pb.JobSpec:
-    return forbid(field, check.instance(field, value, NewJob)._spec, "id", "key", "run_at", "on_cancel")
+def _hook(field: str, spec: pb.JobSpec) -> pb.JobSpec:
+    return forbid(field, spec, "id", "key", "run_at", "on_cancel", "on_failure")
+
+
+def _on_failure(field: str, value: NewJob[Any] | Job[..., Any] | str) -> pb.JobSpec:
+    """A hook without a payload receives that of its job when the job is sent."""
+    if isinstance(value, NewJob):
+        return _hook(field, value._spec)
+    if isinstance(value, str):
+        return pb.JobSpec(kind=check.name(field, value))
+    if not isinstance(template := getattr(value, "_template", None), pb.JobSpec):
+        raise check.invalid(field, value, "a NewJob, a job definition or the name of a kind")
+    spec = pb.JobSpec()
+    spec.CopyFrom(template)
+    spec.ClearField("payload")
+    return _hook(field, spec)
 
 
 def _limited(validate: Callable[..., Any], *limits: float) -> Callable[[str, Any], Any]:
@@ -194,9 +233,6 @@ def _delay(field: str, value: Duration) -> Any:
     try:
         return check.duration(field, value)
     except InvalidArgument:
-        # That module imports this one.
-        from ._context import CURRENT
-
         # A delay such as `due - now` turns negative in a replay, which ignores the options of an existing child.
         context = CURRENT.get()
         if context and context._steps.has_child_to_replay():
@@ -232,7 +268,8 @@ _FIELDS: dict[str, tuple[str, Callable[[str, Any], Any]]] = {
     "ordering_key": ("ordering_key", _limited(check.text, 256, 1)),
     "strict_order": ("ordering_policy", lambda field, value: pb.ORDERING_POLICY_STRICT * check.flag(field, value)),
     "unique": ("unique", _wrapped(Unique)),
-    "on_cancel": ("on_cancel", _on_cancel),
+    "on_cancel": ("on_cancel", lambda field, value: _hook(field, check.instance(field, value, NewJob)._spec)),
+    "on_failure": ("on_failure", _on_failure),
     "batch": ("batch", check.identifier),
     "wait_for": ("wait_for", _wrapped(WaitFor)),
     # Until the payload is added, its encoding records that compression was requested.
@@ -255,7 +292,20 @@ def build_spec(kind: str, options: Mapping[str, Any]) -> pb.JobSpec:
             raise InvalidArgument(first, f"cannot be combined with {second}")
     if fields.pop("debug", False):
         fields["metadata"] = check.pairs("metadata", {**fields.get("metadata", {}), _DEBUG_KEY: "true"})
-    return pb.JobSpec(kind=check.name("kind", kind), **fields)
+    spec = pb.JobSpec(kind=check.name("kind", kind), **fields)
+    if isinstance(options.get("on_failure"), str):
+        spec.on_failure.queue, spec.on_failure.schema_version = spec.queue, spec.schema_version
+    return spec
+
+
+def with_hooks(spec: pb.JobSpec) -> list[pb.JobSpec]:
+    """Returns a job followed by its `on_cancel` and `on_failure` jobs."""
+    parts = [spec]
+    if spec.HasField("on_cancel"):
+        parts.append(spec.on_cancel)
+    if spec.HasField("on_failure"):
+        parts.append(spec.on_failure)
+    return parts
 
 
 def forbid(role: str, spec: pb.JobSpec, *options: str) -> pb.JobSpec:
@@ -291,7 +341,7 @@ class NewJob(Generic[R]):
     A `bytes` payload is sent unchanged. Any other payload is encoded as JSON.
     """
 
-    __slots__ = ("_result_type", "_spec")
+    __slots__ = ("_handler", "_result_type", "_spec")
 
     def __init__(
         self, kind: str, payload: object = None, *, content_type: str | None = None, **options: Unpack[Options]
@@ -299,6 +349,7 @@ class NewJob(Generic[R]):
         self._spec = build_spec(kind, options)
         self._spec.payload.CopyFrom(build_payload(payload, content_type, bool(options.get("compress"))))
         self._result_type: Any = Any
+        self._handler: Handler | None = None
         _unset.warn_if_lost(kind, payload)
 
     @classmethod
@@ -307,7 +358,7 @@ class NewJob(Generic[R]):
         job._spec = pb.JobSpec()
         job._spec.CopyFrom(template)
         job._spec.payload.CopyFrom(payload)
-        job._result_type = result_type
+        job._result_type, job._handler = result_type, None
         return job
 
     @property

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import contextlib
+from collections.abc import Iterator, Sequence
 
 from ._codec import Codec
+from ._errors import InvalidArgument
 from ._info import JobState
 from ._proto import jobs_pb2
 from ._values import MONTH, Duration, seconds, truncate
@@ -57,6 +59,14 @@ class Suspended(BaseException):
 
     Like `Stopped`, it is not caught by `except Exception`. The job is suspended even if the handler catches it.
     """
+
+
+class Continued(Suspended):
+    """Raised by `Context.continue_with` to end this run of the handler."""
+
+
+class StepTimedOut(Exception):
+    """The function of a step was cancelled because it exceeded the step's `timeout`."""
 
 
 class StepFailed(Permanent):
@@ -171,6 +181,15 @@ def undecodable_step(message: str) -> Exception:
 
 class StepNotKept(Permanent):
     """A step's name was used twice, or the step is invalid or too large, and would be so again."""
+
+
+@contextlib.contextmanager
+def validating_step(name: object) -> Iterator[None]:
+    """Makes an invalid argument a permanent failure, because every attempt would pass it again."""
+    try:
+        yield
+    except InvalidArgument as error:
+        raise StepNotKept(f"step {name!r} is invalid: {error}") from None
 
 
 class ChildRefused(Permanent):

@@ -11,7 +11,7 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 
 from . import __version__
 from ._info import step_state, step_type
-from ._options import is_debug
+from ._options import is_debug, with_hooks
 from ._outcomes import Snooze, Throttled
 from ._proto import events_pb2, jobs_pb2, workers_pb2
 from ._values import PAIRS_BYTES_MAX, PAIRS_MAX
@@ -45,9 +45,8 @@ class Spans:
                     attributes["muster.job.kind"] = jobs[0].kind
                 headers = stack.enter_context(self._produce(f"send {queue}", attributes))
                 for job in jobs:
-                    _inject(headers, job.metadata, job.tags)
-                    if job.HasField("on_cancel"):
-                        _inject(headers, job.on_cancel.metadata, job.on_cancel.tags)
+                    for part in with_hooks(job):
+                        _inject(headers, part.metadata, part.tags)
             yield
 
     @contextlib.contextmanager

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
 from . import _results
 from . import _values as check
+from ._digest import arguments_digest
 from ._errors import DecodeError, InvalidArgument
 from ._info import Event
+from ._ledger import StepKey
 from ._ops import Op, awaitable, blocking
 from ._options import NewJob, forbid
-from ._outcomes import StepNotKept, undecodable_step
+from ._outcomes import StepNotKept, undecodable_step, validating_step
 from ._proto import jobs_pb2 as pb
 from ._proto import workers_pb2
-from ._suspension import StepKey
 from ._values import Duration
 
 if TYPE_CHECKING:
@@ -53,15 +53,6 @@ class ChildHandle(StepHandle[T_co]):
     id: str
 
 
-@contextlib.contextmanager
-def _validating(name: object) -> Iterator[None]:
-    """Makes an invalid argument a permanent failure, because every attempt would pass it again."""
-    try:
-        yield
-    except InvalidArgument as error:
-        raise StepNotKept(f"step {name!r} is invalid: {error}") from None
-
-
 class Waits:
     """The methods of `Context` that can suspend the job. Each has an async variant with the prefix `a`."""
 
@@ -71,7 +62,7 @@ class Waits:
 
     def _open(self, name: str, type: pb.StepType, wait: Callable[[], dict[str, Any]], number: int = 0) -> Op[StepKey]:
         def build() -> workers_pb2.NewStep:
-            with _validating(name):
+            with validating_step(name):
                 return workers_pb2.NewStep(name=name, **wait())
 
         yield from self._self._steps.open(key := (_step_name(name), number), type, build)
@@ -114,19 +105,18 @@ class Waits:
     def _listen(self, name: str, *, timeout: Duration | None = None) -> Op[StepHandle[Event | None]]:
         """Opens a wait for the next signal with this name. Its result is `None` after `timeout`.
 
-        If an earlier wait for this name lost a race and has not been read, this continues that wait.
+        If an earlier wait for this name lost a race or was cancelled, and has not been read, this continues that wait.
         """
-        steps = self._self._steps
-        number = steps.take_signal_number(_step_name(name))
+        signals = self._self._steps.signals
+        if guard := self._self._checkpoint_guard:
+            guard.signal = name
+        number = yield from signals.take_number(_step_name(name))
 
         def wait() -> dict[str, Any]:
             return {"signal": {"number": number, "timeout": check.optional_duration("timeout", timeout, 0.001)}}
 
-        try:
+        with signals.using([(name, number)]):
             key = yield from self._open(name, pb.STEP_TYPE_SIGNAL, wait, number)
-        except BaseException:
-            steps.unread_signals.add((name, number))
-            raise
         return StepHandle(self._self, key, self._read_message)
 
     def _read_message(self, record: pb.StepRecord) -> Event | None:
@@ -140,9 +130,12 @@ class Waits:
         """Starts a child job exactly once. Unless `detach`, it is cancelled if this job finishes first."""
         context = self._self
 
+        def digest() -> int:
+            return arguments_digest(job, context._connection.config.keyring)
+
         def wait() -> dict[str, Any]:
-            spec = forbid("job", context._connection.prepare(job, f"{context.id}/{name}", context.tenant), "id", "key")
-            return {"child": {"job": spec, "detach": check.flag("detach", detach)}}
+            spec = forbid("job", context._prepare(job, f"{context.id}/{name}"), "id", "key")
+            return {"child": {"job": spec, "detach": check.flag("detach", detach), "arguments_digest": digest()}}
 
         def decode(record: pb.StepRecord) -> T:
             data = context._connection.codec(context.tenant, record.child_kind).decrypt_result(record.result)
@@ -151,9 +144,14 @@ class Waits:
             except DecodeError as error:
                 raise undecodable_step(f"step {name!r}: {error}") from None
 
+        is_replayed = (_step_name(name), 0) in context._steps.records
         key = yield from self._open(name, pb.STEP_TYPE_CHILD, wait)
+        record = context._steps.records[key]
+        if is_replayed and record.arguments_digest and record.arguments_digest != digest():
+            problem = f"step {name!r} keeps the child that it started earlier with other arguments"
+            context._steps.warn("ChildArgumentsChanged", problem)
         child = ChildHandle(context, key, decode)
-        child.id = context._steps.records[key].child_id
+        child.id = record.child_id
         return child
 
     def _sleep_for(self, name: str, delay: Duration) -> Op[None]:
@@ -220,5 +218,5 @@ class Waits:
 
 
 def _step_name(name: str) -> str:
-    with _validating(name):
+    with validating_step(name):
         return check.text("name", name, 128, 1)

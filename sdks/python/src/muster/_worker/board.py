@@ -10,7 +10,7 @@ from multiprocessing.sharedctypes import RawArray
 #: How often a responsive event loop beats, and how often the supervisor checks it.
 BEAT_SECONDS = 0.2
 
-_BEATS, _WITHDRAWN, _STARTS = range(3)
+_BEATS, _WITHDRAWN, _HAS_FREE_SLOT, _IS_DRAINING, _STARTS = range(5)
 # More than the number of jobs that a worker can hold.
 _RING = 1 << 14
 
@@ -27,6 +27,18 @@ class Board:
 
     def beat(self) -> None:
         self._cells[_BEATS] += 1
+
+    @property
+    def has_free_slot(self) -> bool:
+        return bool(self._cells[_HAS_FREE_SLOT])
+
+    @property
+    def is_draining(self) -> bool:
+        return bool(self._cells[_IS_DRAINING])
+
+    def describe_worker(self, has_free_slot: bool, is_draining: bool) -> None:
+        """Publishes the state that decides whether a waiting run keeps its slot."""
+        self._cells[_HAS_FREE_SLOT], self._cells[_IS_DRAINING] = has_free_slot, is_draining
 
     def claim(self, number: int) -> bool:
         """Marks a job as started, and returns whether it may run.

@@ -7,7 +7,7 @@ from collections.abc import Callable, Container
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import ParamSpec, TypeVar
 
-from .._context import CURRENT
+from .._branches import CURRENT
 
 P = ParamSpec("P")
 T = TypeVar("T")

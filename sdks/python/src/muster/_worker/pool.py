@@ -13,6 +13,7 @@ from typing import get_args
 
 from .._app import App
 from .._errors import ClusterError
+from .._execute import is_completion
 from .._notes import Notes
 from .._outcomes import job_error
 from .._proto import jobs_pb2
@@ -68,6 +69,10 @@ class Pool:
     def wanted(self) -> int:
         """The number of slots for which the worker wants jobs."""
         return self._free if not self._exclusive and self._processes.is_available else 0
+
+    @property
+    def has_free_slot(self) -> bool:
+        return self._busy < self._concurrency and not self._exclusive
 
     def attempts(self, *states: AttemptState) -> list[Attempt]:
         return [attempt for state in states for attempt in self._by_state[state].values()]
@@ -393,7 +398,7 @@ class Pool:
             attempt.confirmation = None
 
     def _report(self, attempt: Attempt, report: pb.AttemptReport | None) -> None:
-        if report is None or (attempt.stop is not None and not report.HasField("succeeded")):
+        if report is None or (attempt.stop is not None and not is_completion(report)):
             report = pb.AttemptReport(job_id=attempt.id, fence=attempt.fence)
             (report.cancelled if attempt.stop == _CANCEL else report.preempted).SetInParent()
         attempt.report = report

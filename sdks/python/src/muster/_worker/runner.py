@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import contextvars
 import logging
+import math
 import queue
 import threading
 from collections.abc import Callable
@@ -17,7 +18,7 @@ from typing import TypeAlias
 
 from .._app import App
 from .._context import Context, StopReason
-from .._execute import aexecute, execute, failure_report, success_report
+from .._execute import aexecute, execute, failure_report, is_completion, success_report
 from .._handler import Handler
 from .._notes import Notes
 from .._outcomes import Stopped, Suspended, is_postponement
@@ -48,8 +49,10 @@ class Outbox:
     """Collects reports and notes, and sends as many per message as have accumulated."""
 
     is_shared = True
+    linger_max = math.inf
 
-    def __init__(self, send: Callable[[pb.WorkerFrame], None]) -> None:
+    def __init__(self, board: Board, send: Callable[[pb.WorkerFrame], None]) -> None:
+        self._board = board
         self._send = send
         # Reentrant, because a finalizer that logs can run while the lock is held.
         self._lock = threading.RLock()
@@ -61,6 +64,14 @@ class Outbox:
         self._changed: dict[int, tuple[str, Notes]] = {}
         self.running: dict[int, Context] = {}
         threading.Thread(target=self._run, name="muster-outbox", daemon=True).start()
+
+    @property
+    def has_free_slot(self) -> bool:
+        return self._board.has_free_slot
+
+    @property
+    def is_draining(self) -> bool:
+        return self._board.is_draining
 
     def record(self, context: Context, change: Callable[[Notes], None], flush: bool = False) -> None:
         fence = context.fence
@@ -109,7 +120,7 @@ class Runner:
         self._app = app
         self._board = board
         self._received = 0
-        self.outbox = Outbox(send)
+        self.outbox = Outbox(board, send)
         self._closed: Future[None] = Future()
         self._queue: queue.SimpleQueue[Work | None] = queue.SimpleQueue()
         self._threads = 0
@@ -264,7 +275,7 @@ class Runner:
             exit_forked_child(None)
         if context.fence not in self._executor.lent:
             self.outbox.report(report)
-        elif context.stop_reason == "lease_lost" or (context.stop_reason and not report.HasField("succeeded")):
+        elif context.stop_reason == "lease_lost" or (context.stop_reason and not is_completion(report)):
             # Cancelling a task does not stop its threads, so the handler counts as running until they have finished.
             self._executor.release(context.fence, lambda: self.outbox.report(report))
         else:

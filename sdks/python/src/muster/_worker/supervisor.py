@@ -142,6 +142,9 @@ class Supervisor:
         ):
             return False
         self._pool.start_waiting()
+        is_draining = self._phase is not Phase.WORKING or self._sessions.drained
+        for process in self._processes.all:
+            process.board.describe_worker(self._pool.has_free_slot, is_draining)
         self._processes.flush()
         if not self._started and all(process.ready for process in self._processes.all):
             self._started = True

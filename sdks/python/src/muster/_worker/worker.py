@@ -71,6 +71,7 @@ class Worker:
             slots=check.integer("concurrency", concurrency, 1, 10_000),
             message_bytes_max=MESSAGE_BYTES_MAX,
             confirms_starts=True,
+            reports_signals=True,
         )
         self._plan = Plan(
             target=check.text("target", target, 1_024, 1),

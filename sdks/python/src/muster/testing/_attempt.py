@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import contextvars
 import logging
+import math
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
@@ -68,10 +69,10 @@ def recorded_job(spec: jobs_pb2.JobSpec, codec: Codec) -> RecordedJob:
 
 @dataclass
 class Attempt(Generic[R]):
-    """The effects of a handler. `children` is empty unless the attempt succeeded, as in a cluster."""
+    """The effects of a handler. `children` is empty unless the attempt succeeded or continued, as in a cluster."""
 
     number: int
-    outcome: Literal["succeeded", "retrying", "dead", "snoozed", "throttled", "cancelled", "handed_back"]
+    outcome: Literal["succeeded", "continued", "retrying", "dead", "snoozed", "throttled", "cancelled", "handed_back"]
     exception: BaseException | None
     progress: list[Progress]
     steps: dict[str, Any]
@@ -84,7 +85,13 @@ class Attempt(Generic[R]):
     started: dict[str, RecordedJob]
     #: All steps and signals, in the order in which they were recorded.
     timeline: list[StepInfo]
+    #: If the handler called `continue_with`, the job with its new arguments.
+    continuation: RecordedJob | None
+    #: If the attempt succeeded or continued, the payloads of the signals that it has not received, by name.
+    unread_signals: dict[str, list[Any]]
     _result: R = field(repr=False)
+    _lease: workers_pb2.LeasedJob = field(repr=False, compare=False)
+    _report: workers_pb2.AttemptReport = field(repr=False, compare=False)
     _timeline: Timeline = field(repr=False, compare=False)
 
     @property
@@ -98,7 +105,8 @@ class Attempt(Generic[R]):
 class Execution:
     """One attempt. After `run` or `arun`, `report` is what a worker would send."""
 
-    is_shared = False
+    is_shared = has_free_slot = is_draining = False
+    linger_max = math.inf
 
     def __init__(self, app: App, job: workers_pb2.LeasedJob, stop_reason: StopReason | None = None) -> None:
         handler = app._find_handler(job.kind, job.schema_version)
@@ -191,25 +199,67 @@ class Execution:
             outcome = "cancelled" if self._context.stop_reason == "cancelled" else "handed_back"
         elif outcome == "failed":
             outcome = "dead" if report.failed.not_retryable or job.attempt >= job.max_attempts else "retrying"
-        result = None if self.exception else codec.decrypt_result(report.succeeded.result)
+        result = codec.decrypt_result(report.succeeded.result) if outcome == "succeeded" else None
+        continuation = jobs_pb2.JobSpec(
+            id=job.id, kind=job.kind, queue=job.queue, payload=report.continued.payload, metadata=job.metadata
+        )
         return Attempt(
             number=job.attempt,
             outcome=outcome,
             exception=self.exception,
             progress=[progress_info(note.progress, codec) for note in self._notes if note.HasField("progress")],
-            steps={name: self._context._steps.result(name, Any) for name in self._context._steps.results},
+            steps={name: self._context._steps.result(name, Any) for name in self._context._steps.ledger.results},
             checkpoint=_json.decode("checkpoint", codec.decrypt_result(self._checkpoint())),
-            children=[self._recorded(spec) for spec in report.succeeded.children],
+            children=[self._recorded(spec) for spec in follow_ups(report)],
             enqueued=enqueued,
             log=[codec.decrypt_text(line.text) for note in self._notes for line in note.log.lines],
             started={name: self._recorded(spec) for name, spec in timeline.started.items()},
             timeline=[step_info(record, codec) for record in timeline.records.values()],
+            continuation=self._recorded(continuation) if outcome == "continued" else None,
+            unread_signals={
+                name: [_signal_value(codec.for_signal(name), payload) for payload in payloads]
+                for name, payloads in timeline.unread_signals(report).items()
+            },
+            _lease=job,
+            _report=report,
             _result=None if result is None else _results.decode(result, result_type),
             _timeline=timeline,
         )
 
     def _recorded(self, spec: jobs_pb2.JobSpec) -> RecordedJob:
         return recorded_job(spec, self._app._connection.codec(self._job.tenant, spec.kind))
+
+
+def follow_ups(report: workers_pb2.AttemptReport) -> list[jobs_pb2.JobSpec]:
+    return [*report.succeeded.children, *report.continued.children]
+
+
+def next_generation(
+    lease: workers_pb2.LeasedJob, earlier: workers_pb2.LeasedJob, continued: workers_pb2.Continued
+) -> None:
+    """Gives a new lease the payload with which the `earlier` one continued."""
+    lease.payload.CopyFrom(continued.payload)
+    lease.generation = earlier.generation + 1
+    lease.schema_version = continued.schema_version or earlier.schema_version
+    lease.metadata[_unset.KEY] = continued.metadata.get(_unset.KEY, "")
+
+
+def failed_job(
+    lease: workers_pb2.LeasedJob, report: workers_pb2.AttemptReport, timeline: Timeline
+) -> workers_pb2.FailedJob:
+    """Describes a job to its `on_failure` job. A job whose attempt has not failed counts as cancelled."""
+    failed = workers_pb2.FailedJob(id=lease.id, kind=lease.kind, state=jobs_pb2.JOB_STATE_CANCELLED)
+    if report.HasField("failed") and getattr(report.failed.error, "class") != Stopped.__name__:
+        failed.state = jobs_pb2.JOB_STATE_DEAD
+        failed.error.CopyFrom(report.failed.error)
+        failed.error.ClearField("details")
+    timeline.fill(failed)
+    return failed
+
+
+def _signal_value(codec: Codec, payload: jobs_pb2.Payload) -> Any:
+    data, content_type = codec.read_payload(payload)
+    return _json.decode("signal", data) if content_type == _json.CONTENT_TYPE else data
 
 
 async def _close(resources: contextlib.AsyncExitStack) -> None:

@@ -21,10 +21,11 @@ from .._ops import Branch, Op
 from .._options import REPLAY_KEY, NewJob, R, build_payload
 from .._proto import batches_pb2, events_pb2, workers_pb2
 from .._proto import jobs_pb2 as pb
-from ._attempt import Attempt, Execution, RecordedJob, recorded_job
+from ._attempt import Attempt, Execution, RecordedJob, failed_job, follow_ups, next_generation, recorded_job
 from ._timeline import Timeline
 
 _RUNS_MAX = 100_000
+_GENERATIONS_MAX = 10_000
 _fences = itertools.count(1)
 
 
@@ -59,6 +60,10 @@ class Recorder:
         self._keys: dict[tuple[str, str], str] = {}
         self._pending: deque[pb.JobSpec] = deque()
         self._timelines: defaultdict[str, Timeline] = defaultdict(Timeline)
+        # For each `on_failure` job, the job that failed.
+        self._failed_jobs: dict[str, workers_pb2.FailedJob] = {}
+        # For each job that `signal_with_start` has addressed, the job of the latest call.
+        self._starts: dict[str, pb.JobSpec] = {}
         self.jobs: list[RecordedJob] = []
         self.events: list[RecordedEvent] = []
         self.signals: list[RecordedSignal] = []
@@ -106,15 +111,35 @@ class Recorder:
         self._runs += 1
         state = self._states[spec.id]
         state.state, state.attempts = pb.JOB_STATE_RUNNING, 1
-        execution = yield from self._run_to_end(_lease(spec, state.tenant), runs_children=True)
+        lease = _lease(spec, state.tenant)
+        if spec.id in self._failed_jobs:
+            lease.failed_job.CopyFrom(self._failed_jobs[spec.id])
+        execution = yield from self._run_generations(spec, lease)
+        report, timeline = execution.report, self._timelines[spec.id]
+        start = self._starts.pop(spec.id, None)
         if execution.exception:
             state.state = pb.JOB_STATE_DEAD
-            state.error.CopyFrom(execution.report.failed.error)
+            state.error.CopyFrom(report.failed.error)
+            if spec.HasField("on_failure"):
+                self._failed_jobs[self._accept(spec.on_failure, state.tenant).id] = failed_job(lease, report, timeline)
         else:
-            state.state, state.result = pb.JOB_STATE_SUCCEEDED, execution.report.succeeded.result
-            for child in execution.report.succeeded.children:
-                self._accept(child, state.tenant)
+            state.state, state.result = pb.JOB_STATE_SUCCEEDED, report.succeeded.result
+            if start and report.succeeded.read_signals.signals and timeline.unread_signals(report):
+                state.successor = self._start(start, state.tenant)
+                self._timelines[state.successor] = timeline.successor(report)
         return execution
+
+    def _run_generations(self, spec: pb.JobSpec, lease: workers_pb2.LeasedJob) -> Op[Execution]:
+        for _ in range(_GENERATIONS_MAX):
+            execution = yield from self._run_to_end(lease, runs_children=True)
+            for child in follow_ups(execution.report):
+                self._accept(child, lease.tenant)
+            if not execution.report.HasField("continued"):
+                return execution
+            self._timelines[spec.id] = self._timelines[spec.id].successor(execution.report)
+            earlier, lease = lease, _lease(spec, lease.tenant)
+            next_generation(lease, earlier, execution.report.continued)
+        raise MusterError(f"job {spec.id} is still continuing after {_GENERATIONS_MAX} generations")
 
     def _run_to_end(
         self, lease: workers_pb2.LeasedJob, runs_children: bool, stop_reason: StopReason | None = None
@@ -167,13 +192,13 @@ class Recorder:
             case batches_pb2.ExtendBatchRequest():
                 response = batches_pb2.ExtendBatchResponse(jobs=[self._accept(spec, tenant) for spec in request.jobs])
             case workers_pb2.KeepStepRequest():
-                error = request.error if request.HasField("error") else None
-                self._timelines[request.job_id].keep(request.step.name, request.step.result, error)
-                return workers_pb2.KeepStepResponse()
+                return self._timelines[request.job_id].keep(request)
             case workers_pb2.OpenStepsRequest():
                 return workers_pb2.OpenStepsResponse(steps=map(self._timelines[request.job_id].open, request.steps))
             case pb.SignalJobRequest():
                 return self._signal(request, tenant)
+            case pb.SignalWithStartRequest():
+                response = self._signal_with_start(request, tenant)
             case events_pb2.PublishEventRequest():
                 codec = self._app._connection.codec(tenant, "").for_event(request.name)
                 self.events.append(RecordedEvent(request.name, request.key, codec.read_payload(request.payload)[0]))
@@ -199,6 +224,23 @@ class Recorder:
         number = sum((signal.job_id, signal.name) == (request.id, request.name) for signal in self.signals)
         return pb.SignalJobResponse(job_id=request.id, signal_number=number)
 
+    def _signal_with_start(self, request: pb.SignalWithStartRequest, tenant: str | None) -> pb.SignalWithStartResponse:
+        def key(spec: pb.JobSpec) -> tuple[str, str, str]:
+            return spec.tenant, spec.kind, spec.unique.key
+
+        holder = next((job_id for job_id, spec in self._starts.items() if key(spec) == key(request.job)), None)
+        job_id = holder or self._start(request.job, tenant)
+        self._starts[job_id] = request.job
+        self._signal(pb.SignalJobRequest(id=job_id, name=request.name, payload=request.payload), tenant)
+        return pb.SignalWithStartResponse(job_id=job_id, started=holder is None)
+
+    def _start(self, template: pb.JobSpec, tenant: str | None) -> str:
+        spec = pb.JobSpec()
+        spec.CopyFrom(template)
+        job_id = self._accept(spec, tenant).id
+        self._starts[job_id] = template
+        return job_id
+
     def _read(self, request: Any) -> pb.Job:
         job = self._states.get(request.id)
         if job is None:
@@ -222,8 +264,11 @@ def record(app: App, *, inline: bool = False) -> Iterator[Recorder]:
 class Situation(TypedDict, total=False):
     """The state in which the handler finds its job."""
 
-    #: An earlier attempt, whose number, steps and checkpoint this one continues.
+    #: An earlier attempt, whose number, steps and checkpoint this one continues. If it called `continue_with`, this
+    #: one has its new arguments and unread signals instead.
     previous: Attempt[Any]
+    #: For an `on_failure` job, the last attempt of the job that failed.
+    failed_job: Attempt[Any]
     attempt: int
     steps: Mapping[str, Any]
     checkpoint: Any
@@ -253,6 +298,7 @@ def _lease(spec: pb.JobSpec, tenant: str) -> workers_pb2.LeasedJob:
         metadata=spec.metadata,
         fence=next(_fences),
         attempt=1,
+        feature_level=6,
         max_attempts=spec.max_attempts or 20,
         limit_keys=[limit.key for limit in spec.limit_keys],
         ordering_key=spec.ordering_key,
@@ -271,7 +317,8 @@ def _run(app: App, job: NewJob[R], *, check: bool = True, **situation: Unpack[Si
     """
     for name in situation.keys() - Situation.__annotations__.keys():
         raise InvalidArgument(name, f"unknown argument; the arguments are {', '.join(Situation.__annotations__)}")
-    if previous := situation.get("previous"):
+    previous = situation.get("previous")
+    if previous and not previous.continuation:
         inherited: Situation = {
             "attempt": previous.number + 1,
             "steps": previous.steps,
@@ -282,9 +329,17 @@ def _run(app: App, job: NewJob[R], *, check: bool = True, **situation: Unpack[Si
     lease = _lease(spec, spec.tenant or app._connection.config.tenant or "default")
     lease.attempt = situation.get("attempt", 1)
     timeline = copy.deepcopy(previous._timeline) if previous else Timeline()
-    timeline.forget_results()
-    for name, result in situation.get("steps", {}).items():
-        timeline.keep(name, _json.encode("steps", result))
+    if previous and previous.continuation:
+        timeline = timeline.successor(previous._report)
+        next_generation(lease, previous._lease, previous._report.continued)
+    elif previous:
+        # The names of a step's tries include the job's id.
+        lease.id, lease.generation = previous._lease.id, previous._lease.generation
+        if lease.generation:
+            lease.payload.CopyFrom(previous._lease.payload)
+    if failed := situation.get("failed_job"):
+        lease.failed_job.CopyFrom(failed_job(failed._lease, failed._report, failed._timeline))
+    timeline.replace_results({name: _json.encode("steps", value) for name, value in situation.get("steps", {}).items()})
     timeline.supply(situation.get("signals", {}), situation.get("events", {}), situation.get("children", {}))
     for name, result in situation.get("parents", {}).items():
         lease.parents.add(name=name, state=pb.JOB_STATE_SUCCEEDED, result=_json.encode("parents", result))

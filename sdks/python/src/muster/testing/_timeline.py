@@ -10,12 +10,13 @@ from .. import _results
 from .. import _values as check
 from .._codec import Codec
 from .._errors import NotDone
+from .._execute import is_completion
 from .._info import step_type
+from .._ledger import StepKey
 from .._options import build_payload
 from .._outcomes import exception_error
 from .._proto import jobs_pb2 as pb
 from .._proto import workers_pb2
-from .._suspension import StepKey
 
 _STEPS_MAX = 1_000
 _ARGUMENTS = {pb.STEP_TYPE_SIGNAL: "signals", pb.STEP_TYPE_EVENT: "events", pb.STEP_TYPE_CHILD: "children"}
@@ -61,13 +62,21 @@ class Timeline:
             else pb.StepRecord(state=pb.STEP_STATE_SUCCEEDED, child_state=pb.JOB_STATE_SUCCEEDED, result=result)
         )
 
-    def keep(self, name: str, result: bytes, error: pb.JobError | None = None) -> None:
-        record = self._add(pb.StepRecord(name=name, type=pb.STEP_TYPE_FUNCTION))
-        failed = pb.StepRecord(state=pb.STEP_STATE_FAILED, error=error)
-        self._complete(record, failed if error else pb.StepRecord(state=pb.STEP_STATE_SUCCEEDED, result=result))
+    def keep(self, request: workers_pb2.KeepStepRequest) -> workers_pb2.KeepStepResponse:
+        step = request.step
+        record = pb.StepRecord(
+            name=step.name, type=pb.STEP_TYPE_FUNCTION, ordered=step.ordered, retried=request.retried
+        )
+        outcome = (
+            pb.StepRecord(state=pb.STEP_STATE_FAILED, error=request.error)
+            if request.HasField("error")
+            else pb.StepRecord(state=pb.STEP_STATE_SUCCEEDED, result=step.result)
+        )
+        self._complete(self._add(record), outcome)
+        return workers_pb2.KeepStepResponse(position=record.position)
 
     def open(self, step: workers_pb2.NewStep) -> pb.StepRecord:
-        record = pb.StepRecord(name=step.name, state=pb.STEP_STATE_PENDING)
+        record = pb.StepRecord(name=step.name, state=pb.STEP_STATE_PENDING, ordered=step.ordered)
         record.opened_at.FromNanoseconds(self._now)
         timeout = step.event.timeout.ToNanoseconds() or step.signal.timeout.ToNanoseconds()
         if timeout:
@@ -82,6 +91,7 @@ class Timeline:
         else:
             child = self.started[step.name] = step.child.job
             record.type, record.child_kind, record.detached = pb.STEP_TYPE_CHILD, child.kind, step.child.detach
+            record.arguments_digest = step.child.arguments_digest
             child.id = record.child_id = check.new_id()
         return self._add(record)
 
@@ -122,20 +132,48 @@ class Timeline:
             state = pb.STEP_STATE_SUCCEEDED if first.type == pb.STEP_TYPE_TIMER else pb.STEP_STATE_TIMED_OUT
             self._complete(first, pb.StepRecord(state=state))
 
-    def fill(self, lease: workers_pb2.LeasedJob) -> None:
-        """Adds the steps to a new lease."""
+    def fill(self, lease: workers_pb2.LeasedJob | workers_pb2.FailedJob) -> None:
+        """Adds the steps to a new lease, or to the description of a failed job."""
         for record in self.records.values():
             if record.type == pb.STEP_TYPE_FUNCTION and record.state == pb.STEP_STATE_SUCCEEDED:
-                lease.steps.add(name=record.name, result=record.result, position=record.position)
+                lease.steps.add(
+                    name=record.name, result=record.result, position=record.position, ordered=record.ordered
+                )
             else:
                 lease.timeline.append(record)
 
-    def forget_results(self) -> None:
-        self.records = {
-            key: record
-            for key, record in self.records.items()
-            if (record.type, record.state) != (pb.STEP_TYPE_FUNCTION, pb.STEP_STATE_SUCCEEDED)
-        }
+    def replace_results(self, results: Mapping[str, bytes]) -> None:
+        """Makes these the only results of functions. A step that already had a result keeps its position."""
+        added = dict(results)
+        for key, record in list(self.records.items()):
+            if (record.type, record.state) == (pb.STEP_TYPE_FUNCTION, pb.STEP_STATE_SUCCEEDED):
+                if record.name in added:
+                    record.result = added.pop(record.name)
+                else:
+                    del self.records[key]
+        for name, result in added.items():
+            self.keep(workers_pb2.KeepStepRequest(step={"name": name, "result": result}))
+
+    def unread_signals(self, report: workers_pb2.AttemptReport) -> dict[str, list[pb.Payload]]:
+        """Returns the signals that a job has not read when it succeeds or continues."""
+        if not is_completion(report):
+            return {}
+        outcome = report.continued if report.HasField("continued") else report.succeeded
+        read = {(signal.name, signal.signal_number) for signal in outcome.read_signals.signals}
+        unread: dict[str, list[pb.Payload]] = {}
+        for key, record in sorted(self.records.items()):
+            if record.signal_number and record.state == pb.STEP_STATE_SUCCEEDED and key not in read:
+                unread.setdefault(record.name, []).append(record.payload)
+        for name, payloads in self._signals.items():
+            if payloads:
+                unread.setdefault(name, []).extend(payloads)
+        return unread
+
+    def successor(self, report: workers_pb2.AttemptReport) -> Timeline:
+        """Returns a timeline that has only the unread signals."""
+        timeline = Timeline()
+        timeline._now, timeline._signals = self._now, self.unread_signals(report)
+        return timeline
 
 
 def _describe_endless_wait(record: pb.StepRecord) -> str:

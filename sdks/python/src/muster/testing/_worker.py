@@ -8,7 +8,7 @@ import threading
 from typing import Any
 
 from .._app import App
-from .._context import CURRENT
+from .._branches import CURRENT
 from .._errors import WorkerError
 from .._logs import LogCapture
 from .._proto import workers_pb2 as pb
@@ -17,6 +17,8 @@ from .._worker.runner import Runner
 from .._worker.supervisor import Plan, Supervisor
 
 _STOP_SECONDS = 10
+# A run lingers in real time, and must finish before `Server.advance` moves the clock past its timeout.
+_LINGER_SECONDS_MAX = 2
 
 
 class _Threads(Process):
@@ -27,6 +29,7 @@ class _Threads(Process):
         self._post = post
         self._owner = owner
         self._runner = Runner(app, self.board, lambda frame: post(self._on_frame, frame))
+        self._runner.outbox.linger_max = _LINGER_SECONDS_MAX
         self.error: BaseException | None = None
         self._thread = threading.Thread(target=self._run, name="muster-handlers", daemon=True)
         self._thread.start()

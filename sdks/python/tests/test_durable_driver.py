@@ -1,0 +1,262 @@
+"""The order in which a run receives outcomes, and when it suspends."""
+
+import asyncio
+import itertools
+import json
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from pydantic import BaseModel
+
+import muster
+from harness import TESTS
+from muster import _linger, testing
+from muster._decision import RunState, decide
+from muster._digest import arguments_digest
+from muster._proto import workers_pb2
+from muster.testing._attempt import Execution
+from test_durable import record
+
+GO = record("go", "signal", signal_number=1, opened_at={"seconds": 1})
+
+
+@pytest.fixture(params=["asyncio", "uvloop"])
+def loop(request):
+    loop = pytest.importorskip(request.param).new_event_loop()
+    yield loop
+    tasks = asyncio.all_tasks(loop)
+    for task in tasks:
+        task.cancel()
+    if tasks:
+        loop.run_until_complete(asyncio.wait(tasks))
+    assert "call_soon" not in vars(loop)
+    loop.close()
+
+
+@pytest.fixture
+def run(loop):
+    """Runs a handler once, and returns its report and its log."""
+
+    def respond(request, tenant):
+        yield 0.001
+        return workers_pb2.KeepStepResponse()
+
+    def run(handler, *timeline, recheck=True, feature_level=6, **lease):
+        app = muster.App()
+        app.raw_handler("order", recheck=recheck)(handler)
+        app._connection.intercept = respond
+        job = workers_pb2.LeasedJob(id="job", kind="order", timeline=timeline, feature_level=feature_level, **lease)
+        execution = Execution(app, job)
+        loop.run_until_complete(execution.arun())
+        return execution.report, [line.text for note in execution._notes for line in note.log.lines]
+
+    return run
+
+
+def stored(*names):
+    return [{"name": name, "result": b"0", "position": at, "ordered": True} for at, name in enumerate(names, 1)]
+
+
+def test_decisions_match_the_shared_table():
+    table = json.loads((TESTS.parents[1] / "conformance" / "driver-decisions.json").read_text())
+    assert tuple(table["inputs"]) == RunState._fields
+    for values in itertools.product([False, True], repeat=len(RunState._fields)):
+        state = RunState(*values)
+        case = next(case for case in table["cases"] if case["when"].items() <= state._asdict().items())
+        assert decide(state) == case["decision"], state
+
+
+def test_list_in_completion_order_is_the_same_in_a_replay(loop):
+    app, seen = muster.App(), []
+
+    @app.job("collect")
+    async def collect() -> None:
+        job, released = muster.current(), asyncio.Event()
+
+        async def slow():
+            await job.astep("slow", released.wait)
+            return "slow"
+
+        async def fast():
+            await job.astep("fast", int)
+            released.set()
+            return "fast"
+
+        seen.append([await task for task in asyncio.as_completed([slow(), fast()])])
+        await job.asleep_for("rest", 1)
+
+    loop.run_until_complete(testing.arun(app, collect.prepare()))
+    assert seen == [["fast", "slow"]] * 2
+
+
+def test_outcome_waits_for_an_earlier_step_of_a_busy_branch(run):
+    async def handler(job):
+        order = []
+
+        async def branch(name, delay):
+            await asyncio.sleep(delay)
+            await job.astep(name, int)
+            order.append(name)
+
+        await asyncio.gather(branch("second", 0), branch("first", 0.02))
+        return order
+
+    report, log = run(handler, steps=stored("first", "second"))
+    assert (json.loads(report.succeeded.result), log) == (["first", "second"], [])
+
+
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_reordered_steps_cause_a_warning(run, monkeypatch, caplog, is_busy):
+    monkeypatch.setattr(_linger, "_GAP_SECONDS", 0 if is_busy else 3_600)
+
+    async def handler(job):
+        tasks = [asyncio.create_task(asyncio.sleep(3_600)) for _ in range(is_busy)]
+        job.log("dropped")
+        await job.astep("second", int)
+        await job.astep("first", int)
+        return len(tasks)
+
+    report, log = run(handler, record("rest", state="succeeded", awaited=True), steps=stored("first", "second"))
+    assert report.HasField("succeeded") and len(log) == 1
+    assert "ReplayOrderChanged: step 'first'" in log[0] and "ReplayOrderChanged" in caplog.text
+
+
+def test_branch_that_yields_many_times_still_runs_its_step(run):
+    asked = []
+
+    async def handler(job):
+        async def ask():
+            for _ in range(500):
+                await asyncio.sleep(0)
+            await job.astep("ask", lambda: asked.append(1))
+
+        await asyncio.gather(job.areceive("go"), ask())
+
+    suspended = run(handler, GO)[0].suspended
+    assert (asked, suspended.count, suspended.HasField("recheck_after")) == ([1], 1, False)
+
+
+async def in_task_group(*coroutines):
+    async with asyncio.TaskGroup() as group:
+        for coroutine in coroutines:
+            group.create_task(coroutine)
+
+
+JOINS = {
+    "gather": lambda *coroutines: asyncio.gather(asyncio.gather(*coroutines)),
+    "wait": lambda *coroutines: asyncio.wait([asyncio.create_task(each) for each in coroutines]),
+    **({"task group": in_task_group} if sys.version_info >= (3, 11) else {}),
+}
+
+
+@pytest.mark.parametrize("join", JOINS)
+def test_suspension_of_an_idle_handler_is_final(run, join):
+    async def handler(job):
+        await JOINS[join](job.areceive("go"), job.asleep_for("rest", 1))
+
+    suspended = run(handler, GO, record("rest"))[0].suspended
+    assert (len(suspended.steps), suspended.HasField("recheck_after"), suspended.busy) == (2, False, "")
+
+
+@pytest.mark.parametrize("join", JOINS)
+def test_busy_branch_is_rechecked_and_releases_its_permit(run, loop, join):
+    limiter = asyncio.Semaphore()
+
+    async def handler(job):
+        async def ask():
+            async with limiter:
+                await asyncio.sleep(3_600)
+
+        await JOINS[join](job.areceive("go"), ask())
+
+    suspended = run(handler, GO)[0].suspended
+    loop.run_until_complete(asyncio.sleep(0))
+    assert (suspended.recheck_after.seconds, limiter.locked()) == (1, False)
+    assert suspended.busy.startswith("a task waits in ask (test_durable_driver.py:")
+
+
+def test_recheck_lingers_for_a_busy_branch_and_raises_the_linger_time(run):
+    async def handler(job):
+        async def ask():
+            await asyncio.sleep(0.1)
+            await job.astep("ask", int)
+
+        await asyncio.gather(job.areceive("go"), ask())
+
+    suspended = run(handler, GO, rechecks=10)[0].suspended
+    assert suspended.linger.ToMilliseconds() > 0 and not suspended.HasField("recheck_after")
+
+
+@pytest.mark.parametrize(
+    ("lease", "recheck_after", "is_named"),
+    [
+        ({}, 1, True),
+        ({"recheck": False}, 0, False),
+        ({"feature_level": 0}, 0, False),
+        ({"rechecks": 3, "time_left": {"nanos": 100_000_000}}, 0, True),
+    ],
+)
+def test_background_task_makes_a_suspension_provisional(run, lease, recheck_after, is_named):
+    tasks = []
+
+    async def handler(job):
+        tasks.append(asyncio.create_task(asyncio.sleep(3_600)))
+        await job.areceive("go")
+
+    suspended = run(handler, GO, **lease)[0].suspended
+    assert (suspended.count, suspended.recheck_after.seconds, bool(suspended.busy)) == (1, recheck_after, is_named)
+    assert not tasks[0].done()
+
+
+def test_task_that_a_step_has_started_is_ignored(run):
+    tasks = []
+
+    async def handler(job):
+        await job.astep("connect", lambda: tasks.append(asyncio.create_task(asyncio.sleep(3_600))))
+        await job.areceive("go")
+
+    suspended = run(handler, GO)[0].suspended
+    assert suspended.count and not suspended.HasField("recheck_after")
+
+
+@pytest.mark.parametrize("has_thread", [False, True])
+def test_blocking_handler_is_idle_unless_another_thread_has_called_a_step(run, has_thread):
+    def handler(job):
+        with ThreadPoolExecutor(1) as threads:
+            threads.submit(job.step if has_thread else lambda *_: None, "ask", int).result()
+        job.receive("go")
+
+    assert run(handler, GO)[0].suspended.HasField("recheck_after") == has_thread
+
+
+def test_child_with_other_arguments_causes_a_warning():
+    app, numbers = muster.App(), iter([1, 1, 2])
+
+    @app.job("parent")
+    def parent() -> None:
+        job = muster.current()
+        job.start("pay", muster.NewJob("pay", next(numbers)))
+        job.sleep_for("first", 1)
+        job.sleep_for("second", 1)
+
+    [line] = testing.run(app, parent.prepare()).log
+    assert "ChildArgumentsChanged: step 'pay'" in line
+
+
+class Team(BaseModel):
+    members: set[str]
+    turns: list[str]
+
+
+def test_digest_ignores_the_order_of_keys_and_sets():
+    @muster.App().job("invite")
+    def invite(team: Team) -> None: ...
+
+    def digest(**team):
+        job = invite.prepare(Team(**team))
+        job._spec.payload.data = json.dumps({"team": team}).encode()
+        return arguments_digest(job, None)
+
+    first = digest(members=["a", "b"], turns=["a", "b"])
+    assert digest(turns=["a", "b"], members=["b", "a"]) == first != digest(members=["a", "b"], turns=["b", "a"])
