@@ -22,6 +22,7 @@ export type { Backoff, EventWait, JobOptions, Priority, Unique } from "./client/
 export type { Outbox, OutboxOptions } from "./client/outbox.js";
 export type { CatchUp, ScheduleInfo, ScheduleOptions, Schedules } from "./client/schedules.js";
 export type { EnqueueMiddleware } from "./client/scope.js";
+export type { SignalledJob } from "./client/signal-with-start.js";
 export type { OutboxConnection } from "./client/transaction.js";
 export type { CancelOptions, WaitOptions } from "./client/wait.js";
 export type { WatchToken, WatchTokenOptions } from "./client/watch-token.js";
@@ -40,11 +41,11 @@ export type { Jsonified } from "./core/json-type.js";
 export { Keyring } from "./core/keyring.js";
 export { Muster, type MusterOptions } from "./muster.js";
 export type { TlsOptions } from "./net/settings.js";
-export type { Handler, JobContext, Middleware, ParentResult } from "./worker/context.js";
+export type { FailedJob, Handler, JobContext, Middleware, ParentResult } from "./worker/context.js";
 export type { GroupedJob, GroupHandler, GroupOptions } from "./worker/group.js";
 export type { StopReason, WorkerStats } from "./worker/messages.js";
 export type { HandleOptions, Logger, RunOptions, WorkerOptions } from "./worker/options.js";
-export { JobStopped, Permanent, Retry, Snooze, Throttled } from "./worker/outcome.js";
+export { JobStopped, Permanent, Retry, Snooze, Suspended, Throttled } from "./worker/outcome.js";
 export type {
   ChildOptions,
   ChildWait,
@@ -55,5 +56,5 @@ export type {
   Wait,
   Winner,
 } from "./worker/steps/api.js";
-export { ChildFailed, StepFailed, StepMismatch } from "./worker/steps/errors.js";
+export { ChildFailed, StepFailed, StepMismatch, StepTimedOut } from "./worker/steps/errors.js";
 export type { Worker } from "./worker/worker.js";

@@ -1,11 +1,12 @@
 import { BatchHandle, type BatchOptions, openBatch } from "./client/batches.js";
 import { type BulkOptions, enqueue, enqueueMany } from "./client/enqueue.js";
 import { Events } from "./client/events.js";
-import { type EnqueuedJob, JobHandle } from "./client/handle.js";
+import { type EnqueuedJob, JobHandle, type SignalOptions } from "./client/handle.js";
 import { checkDefinition, type EnqueueOptions, type JobDefinition, type JobRequest } from "./client/job.js";
 import { Outbox, type OutboxOptions } from "./client/outbox.js";
 import { Schedules } from "./client/schedules.js";
 import { type EnqueueMiddleware, Scope } from "./client/scope.js";
+import { type SignalledJob, signalWithStart } from "./client/signal-with-start.js";
 import type { OutboxConnection } from "./client/transaction.js";
 import { runWorkflow, WorkflowHandle, type WorkflowJobs, type WorkflowOptions } from "./client/workflows.js";
 import * as check from "./core/check.js";
@@ -82,6 +83,16 @@ export class Muster {
   /** Enqueues many jobs. If some fail, it throws a `BulkEnqueueError` with the result of each. */
   enqueueMany<Result>(jobs: readonly JobRequest<Result>[], options: BulkOptions = {}): Promise<EnqueuedJob<Result>[]> {
     return enqueueMany(this.#scope, jobs, options);
+  }
+
+  /** Signals the job that holds the request's unique key. If there is none, enqueues the request with the signal. */
+  signalWithStart<Result>(
+    job: JobRequest<Result>,
+    name: string,
+    payload?: unknown,
+    options: SignalOptions = {},
+  ): Promise<SignalledJob<Result>> {
+    return signalWithStart(this.#scope, job, name, payload, options);
   }
 
   /** Enqueues jobs inside the transaction of a PostgreSQL connection. It makes no request to the cluster. */

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { setImmediate, setTimeout } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { ChildFailed, defineJob, Snooze, StepFailed } from "muster-jobs";
+import { ChildFailed, defineJob, Snooze, StepFailed, Suspended } from "muster-jobs";
 import { testJob, TestMuster } from "muster-jobs/testing";
 import { z } from "zod";
 import "./support.js";
@@ -209,7 +209,7 @@ test("a branch that awaits other work does nothing after the suspension, and con
   const warn = t.mock.method(process, "emitWarning", () => {});
   const effect = t.mock.fn(() => "done");
   let runs = 0;
-  let resume;
+  let resume, late;
   const resumed = new Promise((resolve) => (resume = resolve));
   const { result, children } = await run((job) => {
     if (++runs === 2) resume();
@@ -217,8 +217,10 @@ test("a branch that awaits other work does nothing after the suspension, and con
       job.onSuccess(child, 1);
       return job.step("effect", effect);
     });
+    late ??= other;
     return Promise.all([other, job.sleepFor("sleep", "1d")]);
   });
+  await assert.rejects(late, Suspended);
   assert.deepEqual([result, effect.mock.callCount(), children.length], [["done", null], 1, 1]);
   assert.match(warn.mock.calls[0].arguments[0], /made a step call after it was suspended/);
 });

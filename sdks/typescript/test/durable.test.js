@@ -2,10 +2,11 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { after, before, describe, test } from "node:test";
-import { setImmediate } from "node:timers/promises";
+import { setImmediate, setTimeout } from "node:timers/promises";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 import { ChildFailed, defineJob, Keyring, Muster, Permanent } from "muster-jobs";
 import { withTestServer } from "muster-jobs/testing";
+import { createLimiter } from "./limiter.js";
 import { Cluster, MUSTER, path, QUIET, run, startWorker, until, WAIT } from "./support.js";
 
 const exporter = new InMemorySpanExporter();
@@ -84,6 +85,8 @@ describe("durable functions", { concurrency: 4 }, () => {
 
   test("a supervised worker resumes an isolated handler, and shuts down while it is suspended", async (t) => {
     const child = startWorker(t, "durable-handlers.js", { MUSTER_ADDRESS: cluster.address });
+    for (const kind of ["supervised.late", "isolated.late"])
+      assert.equal(await (await muster.enqueue(defineJob(kind), {})).result(WAIT), 42);
     const job = await muster.enqueue(defineJob("supervised.parent"), {});
     await suspendedOn(job, "number");
     await job.signal("number", 21);
@@ -93,6 +96,108 @@ describe("durable functions", { concurrency: 4 }, () => {
     assert.equal(await child.exited, 0);
     assert.doesNotMatch(child.output, /WARN/);
     assert.equal(await job.cancel(), "cancelled");
+  });
+
+  test("jobs whose requests queue behind a shared limiter finish, and leak no permit", async (t) => {
+    const approval = defineJob("limited");
+    const limit = createLimiter(2);
+    const ask = (job) => setTimeout(50).then(() => muster.job(job.id).signal("go", job.id, { id: "go" }));
+    const handler = (_, job) => Promise.all([job.receive("go"), limit(() => job.step("ask", () => ask(job)))]);
+    void run(t, worker().handle(approval, handler));
+    for (const job of await muster.enqueueMany(Array.from({ length: 6 }, () => approval.with({}))))
+      assert.equal((await job.result(WAIT))[0].payload, job.id);
+    await until("all permits are free", () => limit.free === 2);
+  });
+
+  test("a suspension becomes final at the attempt's timeout, and is rechecked if its worker has gone", async (t) => {
+    const [watched, orphaned] = ["watched", "orphaned"].map((kind) => defineJob(kind, { timeout: "2s" }));
+    const handler = (_, job) => job.receive("never");
+    const waitOf = async ({ id }) => JSON.stringify(await cluster.call("JobService/ExplainJob", { id }));
+    const first = worker().handle(orphaned, handler);
+    void run(t, first);
+    void run(t, worker().handle(watched, handler));
+    const [idle, left] = await muster.enqueueMany([watched.with({}), orphaned.with({})]);
+    await suspendedOn(left, "never");
+    await first.stop();
+    await until(
+      "the recheck is removed",
+      async () => /"pending"/.test(await waitOf(idle)) && !/recheckAt/.test(await waitOf(idle)),
+    );
+    await until("the job is rechecked", async () => (await left.get()).state === "available");
+    assert.equal((await idle.get()).suspensions, 1);
+  });
+
+  test("a lingering run receives its signal without a suspension, and suspends at a shutdown", async (t) => {
+    const patient = defineJob("lingering");
+    const reached = [];
+    const handlers = worker({ drainTimeout: "90s" }).handle(patient, async (_, job) => {
+      // The step follows a quiet period, which gives the job a linger time.
+      await Promise.all([
+        job.receive("first"),
+        setTimeout(1500).then(() => job.step("late", () => reached.push("late"))),
+      ]);
+      reached.push("first");
+      await job.receive("never");
+    });
+    void run(t, handlers);
+    const job = await muster.enqueue(patient, {});
+    await until("the late step runs", () => reached.includes("late"));
+    await job.signal("first");
+    await until("the signal arrives", () => reached.includes("first"));
+    await handlers.stop();
+    const { error, history } = await job.get();
+    assert.deepEqual([error, history[0].suspended], [undefined, true]);
+  });
+
+  test("a signal that arrives during the last step is retained, or goes to a successor", async (t) => {
+    const cart = defineJob("cart", { unique: { key: "cart" } });
+    const send = (item) => muster.signalWithStart(cart.with([]), "item", item, { id: item });
+    const handlers = worker().handle(cart, async (items, job) => {
+      const { payload } = await job.receive("item");
+      if (payload === "a") return job.continueWith([...items, payload]);
+      if (payload === "b") await job.step("last", () => send("c").then(() => {}));
+      return [...items, payload, job.generation];
+    });
+    const first = await send("a");
+    const [second, repeated] = [await send("b"), await send("a")];
+    assert.deepEqual([first.started, second.started, second.id, repeated.existed], [true, false, first.id, true]);
+    const plain = defineJob("unread");
+    handlers.handle(plain, (_, job) => job.step("last", () => muster.job(job.id).signal("item", 7)));
+    void run(t, handlers);
+    const { result, successor } = await first.wait(WAIT);
+    assert.deepEqual(
+      [result, await muster.job(successor).result(WAIT)],
+      [
+        ["a", "b", 1],
+        ["c", 0],
+      ],
+    );
+    const { unreadSignals, timeline } = await (await muster.enqueue(plain, {})).wait(WAIT);
+    assert.deepEqual([unreadSignals, timeline.find(({ unread }) => unread).value], [1, 7]);
+  });
+
+  test("a failure hook reads the encrypted steps of a job whose step has used its tries", async (t) => {
+    const vectors = JSON.parse(readFileSync(path("../../conformance/encryption-vectors.json"), "utf8"));
+    const keyring = Keyring.parse(JSON.stringify(vectors.keyring));
+    const client = new Muster({ address: cluster.address, timeout: "90s", keyring });
+    const undo = defineJob("order.undo");
+    const order = defineJob("order", { onFailure: undo });
+    const ship = t.mock.fn(() => (ship.mock.callCount() < 3 ? Promise.reject(new Error("no truck")) : "shipped"));
+    void run(
+      t,
+      worker({}, client)
+        .handle(undo, (input, { failedJob: { steps } }) => [input, steps.pay.value, steps.ship.error.message])
+        .handle(order, async (_, job) => {
+          await job.step("pay", () => "charge-1");
+          return job.step("ship", ship, { attempts: 2, backoff: { type: "fixed", delay: 10 } });
+        }),
+    );
+    const job = await client.enqueue(order, 17);
+    const { state, onFailure, timeline } = await job.wait(WAIT);
+    assert.deepEqual([state, timeline.find(({ retried }) => retried).name], ["dead", `ship~1~${job.id.slice(-8)}`]);
+    assert.deepEqual(await client.job(onFailure).result(WAIT), [17, "charge-1", "no truck"]);
+    await assert.rejects(job.redrive(), { reason: "FAILURE_HANDLED" });
+    assert.equal(await (await job.redrive({ keepSteps: true })).result(WAIT), "shipped");
   });
 
   test("a redrive restarts the failed children, unless the handler compensated for them", async (t) => {
@@ -175,7 +280,8 @@ describe("durable functions", { concurrency: 4 }, () => {
     const { backend } = handlers.scope;
     const call = backend.call.bind(backend);
     t.mock.method(backend, "call", (method, request, options) => {
-      if (method.name.match(/Steps?$/)) calls.push(`${method.name} ${(request.step ?? request.steps[0]).name}`);
+      if (method.name.match(/Steps?$/) && !request.wait)
+        calls.push(`${method.name} ${(request.step ?? request.steps[0]).name}`);
       return call(method, request, options);
     });
     const job = await muster.enqueue(early, {});

@@ -78,6 +78,7 @@ async function enqueueWithAllOptions(): Promise<void> {
       tenant: "other",
       batch: randomUUID(),
       onCancel: noop.with({}),
+      onFailure: noop.with({}),
       backoff: { type: "fixed", delay: "1s" },
       unique: { key: "key", until: "started", onConflict: "debounce", maxWait: "1m" },
     },

@@ -1,5 +1,6 @@
 import * as check from "../core/check.js";
 import { eventOwner, toPayload } from "../core/codec.js";
+import { InvalidArgumentError } from "../core/errors.js";
 import { newId } from "../core/id.js";
 import { METADATA_BYTES_MAX } from "../core/limits.js";
 import { DAY } from "../core/time.js";
@@ -83,7 +84,8 @@ export class Events {
   /** Creates or replaces a rule that enqueues a job for each matching event. */
   async setRule(name: string, rule: EventRule): Promise<void> {
     const { event, job, filter, options = {} } = check.options("rule", rule, ["event", "job", "filter", "options"]);
-    const { kind, version, options: defaults } = checkDefinition(job);
+    const { kind, version, options: defaults, onFailure } = checkDefinition(job);
+    if (onFailure) throw new InvalidArgumentError("job.onFailure", "is not supported in an event rule");
     check.options("options", options, [...JOB_OPTIONS, "delay"]);
     await this.#scope.call(EventService.method.setEventRule, {
       rule: {

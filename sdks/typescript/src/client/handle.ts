@@ -2,7 +2,7 @@ import type { StandardSchemaV1 } from "@standard-schema/spec";
 import { brand } from "../core/brand.js";
 import * as check from "../core/check.js";
 import { signalOwner, toPayload } from "../core/codec.js";
-import { MusterError, NEEDS_UPGRADE, needsUpgrade, NotDoneError, RequestError } from "../core/errors.js";
+import { MusterError, NEEDS_UPGRADE, needsRelease5, needsUpgrade, NotDoneError, RequestError } from "../core/errors.js";
 import { newId } from "../core/id.js";
 import { validate } from "../core/json.js";
 import { SECOND } from "../core/time.js";
@@ -34,14 +34,34 @@ export interface SentSignal {
 export interface RedriveOptions {
   /** The name of a step. The new job runs this step and all later ones again. */
   fromStep?: string;
+  /** Keep the completed steps, although the job's `onFailure` job may have undone them. */
+  keepSteps?: boolean;
   /** A UUID for the new job. Default: one that is derived from this job's id, so that a job is redriven only once. */
   id?: string;
 }
 
-function explainUpgrade(error: unknown): never {
-  if (!(error instanceof RequestError && needsUpgrade(error))) throw error;
-  const message = `${NEEDS_UPGRADE} (${error.message.slice(error.reason.length + 2)})`;
-  throw new NotDoneError({ ...error, message }, error.id);
+/** Returns a function that rethrows an error, with this explanation if the cluster is too old for the request. */
+export function explainUpgrade(explanation: string): (error: unknown) => never {
+  return (error) => {
+    if (!(error instanceof RequestError && needsUpgrade(error))) throw error;
+    const message = `${explanation} (${error.message.slice(error.reason.length + 2)})`;
+    throw new NotDoneError({ ...error, message }, error.id);
+  };
+}
+
+/** The fields that describe a signal in a request. */
+export function signalFields(
+  { codec, tenant = "default" }: Scope,
+  name: string,
+  payload: unknown,
+  options: SignalOptions,
+) {
+  const signalId = check.text("id", check.options("options", options, ["id"]).id ?? newId(), 256, 1);
+  return {
+    name: check.text("name", name, 128, 1),
+    signalId,
+    payload: codec.sealPayload(signalOwner(tenant, name), signalId, toPayload("payload", payload)),
+  };
 }
 
 /** The job whose result was requested is dead, cancelled or expired. */
@@ -118,28 +138,26 @@ export class JobHandle<Result = unknown> {
 
   /** Sends a signal that the handler reads with `receive`. It is stored even if the handler is not waiting yet. */
   async signal(name: string, payload?: unknown, options: SignalOptions = {}): Promise<SentSignal> {
-    const { codec, tenant = "default" } = this.#scope;
-    const id = check.text("id", check.options("options", options, ["id"]).id ?? newId(), 256, 1);
-    const request = {
-      id: this.id,
-      name: check.text("name", name, 128, 1),
-      signalId: id,
-      payload: codec.sealPayload(signalOwner(tenant, name), id, toPayload("payload", payload)),
-    };
-    const sent = await this.#scope.call(JobService.method.signalJob, request, { id }).catch(explainUpgrade);
+    const request = { id: this.id, ...signalFields(this.#scope, name, payload, options) };
+    const id = request.signalId;
+    const sent = await this.#scope
+      .call(JobService.method.signalJob, request, { id })
+      .catch(explainUpgrade(NEEDS_UPGRADE));
     return { id, jobId: sent.jobId ?? this.id, number: sent.signalNumber ?? 0, existed: sent.existed ?? false };
   }
 
   /** Continues this dead, cancelled or expired job as a new job with its steps. It requires the right to operate. */
   async redrive(options: RedriveOptions = {}): Promise<EnqueuedJob<Result>> {
-    check.options("options", options, ["fromStep", "id"]);
+    check.options("options", options, ["fromStep", "keepSteps", "id"]);
     const request = {
       id: this.id,
       newId: check.optional(check.uuid, "id", options.id),
       // The JSON API rejects unknown fields, so an older node cannot ignore this one.
       fromStep: check.optional(check.text, "fromStep", options.fromStep, 128, 1),
+      keepSteps: check.optional(check.boolean, "keepSteps", options.keepSteps) || undefined,
     };
-    const { job = {} } = await this.#scope.call(JobService.method.redriveJob, request).catch(explainUpgrade);
+    const explain = explainUpgrade(request.keepSteps ? needsRelease5("keepSteps") : NEEDS_UPGRADE);
+    const { job = {} } = await this.#scope.call(JobService.method.redriveJob, request).catch(explain);
     return new EnqueuedJob(this.#scope, job, this.#output);
   }
 

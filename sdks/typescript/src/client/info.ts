@@ -6,6 +6,7 @@ import type { Owner } from "../core/keyring.js";
 import { replayOf } from "../core/metadata.js";
 import { fromBase64 } from "../core/text.js";
 import type { JobJson, PayloadJson, StepRecordJson } from "../gen/muster/v1/jobs_pb.js";
+import { parseDuration } from "../net/http.js";
 import type { Priority } from "./options.js";
 
 export type JobState =
@@ -70,8 +71,14 @@ export interface StepInfo {
   completedAt: Date | undefined;
   /** When the timer completes or the wait times out. */
   until: Date | undefined;
-  /** The result of the function or child, or the payload of the event or signal. Undefined once the job has succeeded. */
+  /** The result of the function or child, or the payload of the event or signal. A succeeded job may not retain it. */
   value: unknown;
+  /** How long the function ran, in milliseconds. */
+  duration: number | undefined;
+  /** Whether the step is a failed try of a function that ran again. */
+  retried: boolean;
+  /** Whether the handler had not received this signal when the job finished. */
+  unread: boolean;
   error: JobFailure | undefined;
   event: { name: string; key: string } | undefined;
   /** `state` is undefined until the child has finished. */
@@ -98,7 +105,7 @@ export interface JobInfo {
   maxAttempts: number;
   crashes: number;
   history: AttemptInfo[];
-  /** Names of the function steps that succeeded. Empty once the job has succeeded. */
+  /** Names of the function steps that succeeded. Empty once the job has succeeded, unless its kind retains steps. */
   steps: string[];
   /** All steps and signals, in the order in which they were recorded. */
   timeline: StepInfo[];
@@ -106,6 +113,14 @@ export interface JobInfo {
   suspended: boolean;
   /** The number of times that the handler has suspended the job. */
   suspensions: number;
+  /** The number of times that the handler has called `continueWith`. */
+  generation: number;
+  /** The number of signals that the job had not read when it finished. */
+  unreadSignals: number;
+  /** The id of the job that received the unread signals. */
+  successor: string | undefined;
+  /** The id of the job that is enqueued if this one does not succeed. */
+  onFailure: string | undefined;
   metadata: Record<string, string>;
   tags: string[];
   cancelRequested: boolean;
@@ -194,32 +209,39 @@ function ifReadable(read: () => unknown): unknown {
   }
 }
 
+export function stepInfo(codec: Codec, owner: Owner, record: StepRecordJson, value: unknown): StepInfo {
+  const { name = "", event, childId, childKind = owner.kind } = record;
+  return {
+    name,
+    type: enumName<StepInfo["type"]>("STEP_TYPE_", record.type) ?? "function",
+    state: enumName<StepInfo["state"]>("STEP_STATE_", record.state) ?? "pending",
+    signalNumber: record.signalNumber,
+    awaited: record.awaited ?? false,
+    openedAt: date(record.openedAt),
+    completedAt: date(record.completedAt),
+    until: date(record.until),
+    value,
+    duration: parseDuration(record.duration),
+    retried: record.retried ?? false,
+    unread: record.unread ?? false,
+    error: failure(codec, { ...owner, kind: childKind }, record.error),
+    event: event === undefined ? undefined : { name: event, key: record.eventKey ?? "" },
+    child:
+      childId === undefined
+        ? undefined
+        : { id: childId, kind: childKind, state: jobState(record.childState), detached: record.detached ?? false },
+  };
+}
+
 function timelineOf(codec: Codec, job: JobJson): StepInfo[] {
   const owner = ownerOf(job);
   const results = new Map(job.steps?.map(({ name, result }) => [name, result]));
   return (job.timeline ?? []).map((record) => {
-    const { name = "", event, childId, childKind = owner.kind } = record;
     const value = (): unknown =>
       record.type === "STEP_TYPE_FUNCTION"
-        ? openResult(codec, owner, { result: results.get(name) })
+        ? openResult(codec, owner, { result: results.get(record.name) })
         : stepValue(codec, owner.tenant, record);
-    return {
-      name,
-      type: enumName<StepInfo["type"]>("STEP_TYPE_", record.type) ?? "function",
-      state: enumName<StepInfo["state"]>("STEP_STATE_", record.state) ?? "pending",
-      signalNumber: record.signalNumber,
-      awaited: record.awaited ?? false,
-      openedAt: date(record.openedAt),
-      completedAt: date(record.completedAt),
-      until: date(record.until),
-      value: job.state === "JOB_STATE_SUCCEEDED" ? undefined : ifReadable(value),
-      error: failure(codec, { ...owner, kind: childKind }, record.error),
-      event: event === undefined ? undefined : { name: event, key: record.eventKey ?? "" },
-      child:
-        childId === undefined
-          ? undefined
-          : { id: childId, kind: childKind, state: jobState(record.childState), detached: record.detached ?? false },
-    };
+    return stepInfo(codec, owner, record, ifReadable(value));
   });
 }
 
@@ -264,6 +286,10 @@ export function jobInfo(codec: Codec, job: JobJson): JobInfo {
     timeline: timelineOf(codec, job),
     suspended: job.suspended ?? false,
     suspensions: job.suspensions ?? 0,
+    generation: job.generation ?? 0,
+    unreadSignals: job.unreadSignals ?? 0,
+    successor: job.successor,
+    onFailure: job.onFailure,
     metadata: job.metadata ?? {},
     tags: job.tags ?? [],
     cancelRequested: job.cancelAsked ?? false,

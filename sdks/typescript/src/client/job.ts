@@ -7,6 +7,8 @@ export const VERSION_MAX = 2 ** 32 - 1;
 export interface EnqueueOptions extends JobOptions, InstanceOptions {
   /** A job that is enqueued if this one is cancelled. */
   onCancel?: JobRequest;
+  /** A job that is enqueued if this one is dead or expires, or is cancelled and has no `onCancel`. */
+  onFailure?: JobRequest;
 }
 
 /** A job with its input and options, as returned by `JobDefinition.with`. */
@@ -28,6 +30,7 @@ export interface JobDefinition<Input = unknown, Parsed = Input, Output = unknown
   readonly input: StandardSchemaV1<unknown, Parsed> | undefined;
   readonly output: StandardSchemaV1<Output, Result> | undefined;
   readonly options: JobOptions;
+  readonly onFailure?: AnyJob | undefined;
   /** Describes a job for a bulk enqueue, workflow, batch or schedule. */
   readonly with: (input: Input, options?: EnqueueOptions) => JobRequest<Result>;
 }
@@ -41,6 +44,8 @@ export interface DefinitionOptions<Input, Parsed, Output, Result> extends JobOpt
   output?: StandardSchemaV1<Output, Result>;
   /** The version of the payload's schema. Default: 1. */
   version?: number;
+  /** The default `onFailure` job, which receives the same input. */
+  onFailure?: JobDefinition<NoInfer<Input>, unknown, unknown, unknown>;
 }
 
 function checkSchema(field: string, schema: StandardSchemaV1 | undefined): void {
@@ -57,8 +62,9 @@ export function defineJob<Input = unknown, Output = unknown, Parsed = Input, Res
     input,
     output,
     version = 1,
+    onFailure,
     ...options
-  } = check.options("options", definition, ["input", "output", "version", ...JOB_OPTIONS]);
+  } = check.options("options", definition, ["input", "output", "version", "onFailure", ...JOB_OPTIONS]);
   checkSchema("input", input);
   checkSchema("output", output);
   encodeOptions(options);
@@ -68,11 +74,12 @@ export function defineJob<Input = unknown, Output = unknown, Parsed = Input, Res
     input,
     output,
     options,
+    onFailure: onFailure && checkDefinition(onFailure, "onFailure"),
     with: (value, overrides = {}) => ({ job, input: value, options: overrides }),
   };
   return job;
 }
 
-export function checkDefinition<T extends AnyJob>(job: T): T {
-  return typeof job?.with === "function" ? job : check.invalid("job", job, "a definition from defineJob()");
+export function checkDefinition<T extends AnyJob>(job: T, field = "job"): T {
+  return typeof job?.with === "function" ? job : check.invalid(field, job, "a definition from defineJob()");
 }

@@ -122,7 +122,7 @@ const BACKOFF_OPTIONS = {
 };
 const COST_MAX = 1_000_000;
 
-function backoff(value: Backoff): BackoffJson {
+export function encodeBackoff(value: Backoff): BackoffJson {
   check.options("backoff", value, [
     "type",
     ...check.choice("backoff.type", check.object("backoff", value).type, BACKOFF_OPTIONS),
@@ -203,7 +203,7 @@ const JOB_ENCODERS: Encoders<JobOptions> = {
   priority: (value) => ({ priority: check.choice("priority", value, PRIORITIES) }),
   maxAttempts: (value) => ({ maxAttempts: check.integer("maxAttempts", value, 1, 1000) }),
   maxCrashes: (value) => ({ maxCrashes: check.integer("maxCrashes", value, 1, 100) }),
-  backoff: (value) => ({ backoff: backoff(value) }),
+  backoff: (value) => ({ backoff: encodeBackoff(value) }),
   timeout: (value) => ({ attemptTimeout: check.duration("timeout", value, 1) }),
   heartbeatTimeout: (value) => ({ heartbeatTimeout: check.duration("heartbeatTimeout", value, SECOND) }),
   expiresIn: (value) => ({ expiresIn: check.duration("expiresIn", value, 1, check.DECADE) }),

@@ -1,7 +1,7 @@
 import type { DescMethod } from "@bufbuild/protobuf";
 import * as check from "../core/check.js";
 import { type Codec, compressPayload, fromPayload, type Payload, toPayload } from "../core/codec.js";
-import { InvalidArgumentError } from "../core/errors.js";
+import { InvalidArgumentError, needsRelease5, NotDoneError } from "../core/errors.js";
 import { newId, newNonce } from "../core/id.js";
 import { validate } from "../core/json.js";
 import type { JobSpecJson } from "../gen/muster/v1/jobs_pb.js";
@@ -21,8 +21,10 @@ const UNSUPPORTED = {
   "a child job": ["id", "key", "tenant"],
   "a workflow": ["id", "key", "unique", "tenant"],
   "a schedule": ["id", "key", "runAt", "tenant"],
-  "a batch callback": ["id", "key", "runAt", "onCancel", "unique", "batch", "waitFor", "tenant"],
-  "an onCancel job": ["id", "key", "runAt", "onCancel", "tenant"],
+  "a batch callback": ["id", "key", "runAt", "onCancel", "onFailure", "unique", "batch", "waitFor", "tenant"],
+  "an onCancel job": ["id", "key", "runAt", "onCancel", "onFailure", "tenant"],
+  "an onFailure job": ["id", "key", "runAt", "onCancel", "onFailure", "tenant"],
+  signalWithStart: ["id", "key", "batch", "tenant"],
 } satisfies Record<string, (keyof EnqueueOptions)[]>;
 
 type Place = keyof typeof UNSUPPORTED;
@@ -35,7 +37,14 @@ export class Scope {
     readonly middleware: readonly EnqueueMiddleware[],
     /** If undefined, the cluster chooses the API key's only tenant or `default`. */
     readonly tenant: string | undefined,
+    /** False in an attempt whose lease shows that the cluster would ignore `onFailure`. */
+    readonly hasFailureHooks = true,
   ) {}
+
+  forAttempt(tenant: string, hasFailureHooks: boolean): Scope {
+    if (hasFailureHooks) return this.withTenant(tenant);
+    return new Scope(this.backend, this.codec, this.middleware, tenant, hasFailureHooks);
+  }
 
   withTenant(tenant: string | undefined): Scope {
     return tenant === undefined || tenant === this.tenant
@@ -81,8 +90,9 @@ export class SpecBuilder {
 
   #options(request: JobRequest): EnqueueOptions {
     if (!request?.job) check.invalid("job", request, "a job from definition.with(input)");
-    const { kind, options: defaults } = checkDefinition(request.job);
+    const { kind, options: defaults, onFailure } = checkDefinition(request.job);
     let options: EnqueueOptions = { ...defaults };
+    if (onFailure) options.onFailure = { job: onFailure, input: request.input, options: {} };
     for (const [key, value] of Object.entries(check.object("options", request.options))) {
       if (value !== undefined) Object.assign(options, { [key]: value });
     }
@@ -97,7 +107,7 @@ export class SpecBuilder {
     const all = this.#options(request);
     const unsupported = place && UNSUPPORTED[place].find((key) => all[key] !== undefined);
     if (unsupported) throw new InvalidArgumentError(unsupported, `is not supported in ${place}`);
-    const { onCancel, ...options } = all;
+    const { onCancel, onFailure, ...options } = all;
     const { kind, version, input: schema } = request.job;
     const spec = encodeOptions(options);
     spec.kind = kind;
@@ -120,6 +130,15 @@ export class SpecBuilder {
     if (options.compress) this.#defer(compressPayload("input", payload).then(seal));
     else seal(payload);
     if (onCancel !== undefined) spec.onCancel = this.#build(onCancel, owner.tenant, "an onCancel job", call ?? spec.id);
+    if (onFailure !== undefined) {
+      if (!this.scope.hasFailureHooks)
+        throw new NotDoneError({
+          code: "unimplemented",
+          reason: "CALL_UNSUPPORTED",
+          message: needsRelease5("onFailure"),
+        });
+      spec.onFailure = this.#build(onFailure, owner.tenant, "an onFailure job", call ?? spec.id);
+    }
     this.scope.backend.described?.(spec, all);
     return spec;
   }

@@ -86,6 +86,10 @@ brand({
 
 export const NEEDS_UPGRADE = "Durable functions need release 0.4 on every node and `muster cluster upgrade`";
 
+export function needsRelease5(feature: string): string {
+  return `${feature} needs release 0.5 on every node and \`muster cluster upgrade\``;
+}
+
 /** Whether the node does not know the call or one of its fields, or the cluster's feature level is too low for it. */
 export function needsUpgrade(error: unknown): boolean {
   if (!(error instanceof RequestError)) return false;

@@ -93,6 +93,11 @@ export class Keyring {
   }
 
   /** @internal */
+  digest(plain: Uint8Array): Buffer {
+    return hmac(this.#digestKey, plain);
+  }
+
+  /** @internal */
   open(purpose: Purpose, owner: Owner, keyId: string, sealed: Uint8Array): Buffer {
     const key = this.#keys.get(keyId);
     if (!key) throw new DecryptionError(`The data is encrypted with key ${keyId}, which is not in the keyring`);

@@ -9,8 +9,9 @@ export const REQUEST_OVERHEAD_MAX = 1000 << 10;
 
 /** The bytes of `json` that are not payload data of these jobs. */
 export function overheadOf(json: string, specs: readonly JobSpecJson[]): number {
+  const payloadBytes = (spec: JobSpecJson | undefined): number => spec?.payload?.data?.length ?? 0;
   return specs.reduce(
-    (bytes, { payload, onCancel }) => bytes - (payload?.data?.length ?? 0) - (onCancel?.payload?.data?.length ?? 0),
+    (bytes, spec) => bytes - payloadBytes(spec) - payloadBytes(spec.onCancel) - payloadBytes(spec.onFailure),
     Buffer.byteLength(json),
   );
 }

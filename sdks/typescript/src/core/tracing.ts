@@ -69,7 +69,8 @@ export function inject(spec: JobSpecJson, carrier: Carrier, space: number): numb
     used = bytes;
     break;
   }
-  return used + (spec.onCancel ? inject(spec.onCancel, carrier, space - used) : 0);
+  for (const hook of [spec.onCancel, spec.onFailure]) if (hook) used += inject(hook, carrier, space - used);
+  return used;
 }
 
 function messagingAttributes(operation: string, destination: string): OpenTelemetry.Attributes {

@@ -21,6 +21,7 @@ export class Cluster implements Backend {
   #http: Http;
   #producer: Producer;
   #redirected = false;
+  #hasFailureHooks = false;
 
   constructor(
     settings: Settings,
@@ -57,7 +58,15 @@ export class Cluster implements Backend {
   }
 
   enqueue(spec: JobSpecJson): Promise<EnqueuedJson> {
-    return this.#producer.enqueue(spec);
+    return spec.onFailure && !this.#hasFailureHooks ? this.#enqueueAlone(spec) : this.#producer.enqueue(spec);
+  }
+
+  /** An older node rejects a whole request that contains `onFailure`, including the jobs of other callers. */
+  async #enqueueAlone(spec: JobSpecJson): Promise<EnqueuedJson> {
+    const [result] = await this.#producer.enqueueMany([spec], false);
+    if (result?.status !== "fulfilled") throw result?.reason;
+    this.#hasFailureHooks = true;
+    return result.value;
   }
 
   enqueueMany(specs: JobSpecJson[], atomic: boolean): Promise<PromiseSettledResult<EnqueuedJson>[]> {

@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import type { DescMethod } from "@bufbuild/protobuf";
-import type { ErrorDetails } from "../core/errors.js";
+import { type ErrorDetails, needsRelease5 } from "../core/errors.js";
 import { parseJson } from "../core/integers.js";
 import { IS_WORKERD } from "../core/runtime.js";
 import { pause, SECOND, Timeout } from "../core/time.js";
@@ -50,10 +50,13 @@ function failureOf(address: string, status: number, text: string): Failure {
     const detail = (type: string) => error.details?.find((item) => item.type === `google.rpc.${type}`)?.debug;
     const info = detail("ErrorInfo");
     if (info?.domain === "muster") {
+      const { message = "" } = error;
+      // The JSON API of an older node rejects the unknown field in every call that describes jobs.
+      const lacksHooks = info.reason === "REQUEST_UNREADABLE" && message.includes("field name 'onFailure'");
       return Failure.ofCluster({
         code: error.code ?? "unknown",
         reason: info.reason ?? "",
-        message: error.message ?? "",
+        message: lacksHooks ? needsRelease5("onFailure") : message,
         field: detail("BadRequest")?.fieldViolations?.[0]?.field,
         retryAfter: parseDuration(detail("RetryInfo")?.retryDelay),
         facts: info.metadata,

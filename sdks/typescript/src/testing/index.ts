@@ -146,6 +146,7 @@ export async function testJob<Input, Parsed, Output, State = undefined>(
     "events",
     "childResults",
     "childFailures",
+    "failedJob",
     "signal",
     "state",
     "enqueue",
@@ -161,6 +162,6 @@ export async function testJob<Input, Parsed, Output, State = undefined>(
   const stored = memory.add(spec);
   const run = (await runAttempt(worker, memory, stored, options)) as JobRun<Output>;
   const known = new Set([run, ...run.children, ...run.started].map(({ id }) => id));
-  const recorded = [...memory.jobs.values()].map((other) => other.recorded);
+  const recorded = [...memory.jobs.values()].filter((other) => !other.failedJob).map((other) => other.recorded);
   return { ...run, batchJobs: recorded.filter(({ id }) => !known.has(id)) };
 }

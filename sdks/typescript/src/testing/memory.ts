@@ -4,16 +4,24 @@ import type { EnqueueOptions } from "../client/job.js";
 import { Codec } from "../core/codec.js";
 import { MusterError, NotDoneError } from "../core/errors.js";
 import { newId } from "../core/id.js";
+import { pause } from "../core/time.js";
 import type {
   EnqueuedJson,
   JobJson,
   JobSpecJson,
   SignalJobRequestJson,
+  SignalWithStartRequestJson,
   StepRecordJson,
 } from "../gen/muster/v1/jobs_pb.js";
-import type { KeepStepRequestJson, NewStepJson, OpenStepsRequestJson } from "../gen/muster/v1/workers_pb.js";
-import type { Backend, Request, Response } from "../net/backend.js";
+import type {
+  FailedJobJson,
+  KeepStepRequestJson,
+  NewStepJson,
+  OpenStepsRequestJson,
+} from "../gen/muster/v1/workers_pb.js";
+import type { Backend, CallOptions, Request, Response } from "../net/backend.js";
 import { isFinished } from "../net/cluster.js";
+import { parseDuration } from "../net/http.js";
 
 export const PLAIN = new Codec(undefined);
 
@@ -31,12 +39,18 @@ export interface StoredJob {
   recorded: RecordedJob;
   job: JobJson;
   started: boolean;
+  readonly spec: JobSpecJson;
   signals: SignalJobRequestJson[];
+  /** The job that the most recent `signalWithStart` for this job described. */
+  latestStart?: JobSpecJson;
+  /** Set for an `onFailure` job. */
+  failedJob?: FailedJobJson;
 }
 
 /** Receives the steps of a running job. */
 export interface StepStore {
-  keep(request: KeepStepRequestJson): void;
+  /** Returns the position of the step. */
+  keep(request: KeepStepRequestJson): number;
   open(steps: NewStepJson[]): StepRecordJson[];
 }
 
@@ -59,9 +73,18 @@ export class MemoryBackend implements Backend {
     const existing =
       this.jobs.get(id) ?? (idempotencyKey === undefined ? undefined : [...this.jobs.values()].find(sameKey));
     if (existing) return existing;
-    const job: JobJson = { ...spec, onCancel: undefined, id, tenant, queue, state: "JOB_STATE_AVAILABLE" };
+    const job: JobJson = {
+      ...spec,
+      onCancel: undefined,
+      onFailure: undefined,
+      id,
+      tenant,
+      queue,
+      state: "JOB_STATE_AVAILABLE",
+    };
     const stored = {
       job,
+      spec,
       started: false,
       signals: [],
       recorded: { id, kind, input: inputOf(PLAIN, job), options: this.#options.get(spec) ?? {} },
@@ -76,6 +99,14 @@ export class MemoryBackend implements Backend {
     if (!stored || stored.started) return;
     stored.job.state = "JOB_STATE_CANCELLED";
     stored.started = true;
+    this.addFailureHook(stored);
+  }
+
+  /** Enqueues the `onFailure` job of a job that has not succeeded. */
+  addFailureHook({ spec, job }: StoredJob, steps: Pick<FailedJobJson, "steps" | "timeline"> = {}): void {
+    const { id, kind, state, error, tenant } = job;
+    if (!spec.onFailure || (state === "JOB_STATE_CANCELLED" && spec.onCancel)) return;
+    this.add(Object.assign(spec.onFailure, { tenant })).failedJob = { id, kind, state, error, ...steps };
   }
 
   async enqueue(spec: JobSpecJson): Promise<EnqueuedJson> {
@@ -90,12 +121,13 @@ export class MemoryBackend implements Backend {
     return this.#enqueue(specs);
   }
 
-  async call<M extends DescMethod>(method: M, request: Request<M>): Promise<Response<M>> {
+  async call<M extends DescMethod>(method: M, request: Request<M>, options: CallOptions): Promise<Response<M>> {
     const {
       id = "",
       jobs = [],
       jobId = "",
       steps = [],
+      wait,
     } = request as { id?: string; jobs?: JobSpecJson[] } & OpenStepsRequestJson;
     const responses: Record<string, () => object> = {
       GetJob: () => ({ job: this.#find(id).job }),
@@ -105,11 +137,13 @@ export class MemoryBackend implements Backend {
         return { state: this.#find(id).job.state };
       },
       SignalJob: () => this.#signal(request as SignalJobRequestJson),
-      KeepStep: () => {
-        this.stepStores.get(jobId)?.keep(request as KeepStepRequestJson);
-        return {};
-      },
-      OpenSteps: () => ({ steps: this.stepStores.get(jobId)?.open(steps) }),
+      SignalWithStart: () => this.#signalWithStart(request as SignalWithStartRequestJson, options.tenant),
+      KeepStep: () => ({ position: this.stepStores.get(jobId)?.keep(request as KeepStepRequestJson) }),
+      // No step completes while its job is running.
+      OpenSteps: () =>
+        wait
+          ? pause(parseDuration(wait) ?? 0, options.signal).then(() => ({}))
+          : { steps: this.stepStores.get(jobId)?.open(steps) },
       ExtendBatch: () => ({ jobs: jobs.map((spec) => this.add(spec).job) }),
     };
     const respond = responses[method.name];
@@ -149,6 +183,20 @@ export class MemoryBackend implements Backend {
     const signal = known ?? request;
     const signalNumber = signals.filter(({ name }) => name === signal.name).indexOf(signal) + 1;
     return { jobId: job.id, signalNumber, existed: known !== undefined };
+  }
+
+  async #signalWithStart({ job: spec = {}, ...signal }: SignalWithStartRequestJson, tenant?: string): Promise<object> {
+    const related = [...this.jobs.values()].filter(
+      ({ job }) => job.kind === spec.kind && job.unique?.key === spec.unique?.key,
+    );
+    const earlier = related.find(({ signals }) => signals.some(({ signalId }) => signalId === signal.signalId));
+    if (earlier) return { jobId: earlier.job.id, existed: true };
+    const holder = related.find(({ job }) => !isFinished(job));
+    const stored = holder ?? this.add(Object.assign(spec, { tenant }));
+    stored.latestStart = spec;
+    stored.signals.push(signal);
+    await this.afterEnqueue();
+    return { jobId: stored.job.id, started: !holder };
   }
 
   #find(id: string): StoredJob {

@@ -7,11 +7,11 @@ import { MusterError, NotDoneError } from "../core/errors.js";
 import { newId } from "../core/id.js";
 import { encodeJson } from "../core/json.js";
 import { toBase64 } from "../core/text.js";
-import type { JobErrorJson, JobJson, PayloadJson, StepRecordJson } from "../gen/muster/v1/jobs_pb.js";
-import type { NewStepJson } from "../gen/muster/v1/workers_pb.js";
+import type { JobJson, PayloadJson, StepIdJson, StepRecordJson } from "../gen/muster/v1/jobs_pb.js";
+import type { KeepStepRequestJson, NewStepJson } from "../gen/muster/v1/workers_pb.js";
 import { parseDuration } from "../net/http.js";
 import { describe } from "../worker/outcome.js";
-import type { Suspension } from "../worker/steps/branches.js";
+import type { Suspension } from "../worker/steps/driver.js";
 import { isCompleted, keyOf } from "../worker/steps/journal.js";
 import { type MemoryBackend, PLAIN, type RecordedJob, type StoredJob } from "./memory.js";
 
@@ -50,6 +50,7 @@ function childOutcome({ state, result, error }: JobJson): StepRecordJson {
 export class Timeline {
   readonly started: StartedChild[] = [];
   readonly #records = new Map<string, StepRecordJson>();
+  readonly #consumed = new Set<string | undefined>();
   #position = 0;
   /** Advances to the end of each timer and timeout that completes. */
   #clock = Date.now();
@@ -63,16 +64,40 @@ export class Timeline {
   ) {
     for (const field of ["signals", "events", "childResults", "childFailures"] as const)
       check.optional(check.object, field, supplied[field]);
-    for (const [name, list] of Object.entries(supplied.signals ?? {})) check.list(`signals.${name}`, list, WAITS_MAX);
+    for (const [name, list] of Object.entries(supplied.signals ?? {})) check.list(`signals.${name}`, list, Infinity);
+    const signals = Object.entries(supplied.signals ?? {}).flatMap(([name, payloads]) =>
+      payloads.map((payload) => ({ name, signalId: newId(), payload: message(`signals.${name}`, payload).payload })),
+    );
+    parent.signals.unshift(...signals);
   }
 
+  /** The steps and signals of a lease, without the functions that succeeded. */
   get records(): StepRecordJson[] {
-    return [...this.#records.values()];
+    return [...this.#records.values()].filter(({ type, error }) => type !== "STEP_TYPE_FUNCTION" || error);
   }
 
-  recordError(name: string, error: JobErrorJson): void {
-    const record: StepRecordJson = { name, type: "STEP_TYPE_FUNCTION", state: "STEP_STATE_FAILED", error };
-    this.#records.set(keyOf(record), { ...record, position: ++this.#position });
+  record(name: string): StepRecordJson | undefined {
+    return this.#records.get(keyOf({ name }));
+  }
+
+  /** Records a function's outcome, and returns its position. */
+  keep({ step: { name, ordered } = {}, error, retried }: KeepStepRequestJson): number {
+    const state = error ? "STEP_STATE_FAILED" : "STEP_STATE_SUCCEEDED";
+    const position = ++this.#position;
+    this.#records.set(keyOf({ name }), { name, type: "STEP_TYPE_FUNCTION", state, error, retried, ordered, position });
+    return position;
+  }
+
+  /** Removes the steps, and the signals that the handler has read. */
+  endGeneration(readSignals: readonly StepIdJson[] = []): void {
+    const read = new Set(readSignals.map((id) => this.#records.get(keyOf(id))?.messageId));
+    for (const { signalId } of this.parent.signals) if (read.has(signalId)) this.#consumed.add(signalId);
+    this.#records.clear();
+  }
+
+  /** The signals that no finished generation has read. */
+  get signals(): StoredJob["signals"] {
+    return this.parent.signals.filter(({ signalId }) => !this.#consumed.has(signalId));
   }
 
   open(steps: NewStepJson[]): StepRecordJson[] {
@@ -83,6 +108,7 @@ export class Timeline {
     return steps.map((step) => {
       const openedAt = new Date().toISOString();
       const record: StepRecordJson = { name: step.name, state: "STEP_STATE_PENDING", openedAt, ...this.#source(step) };
+      Object.assign(record, { ordered: step.ordered, openedPosition: ++this.#position });
       this.#records.set(keyOf(record), record);
       return { ...record };
     });
@@ -122,20 +148,18 @@ export class Timeline {
     if (timer) return { type: "STEP_TYPE_TIMER", until: timer.at ?? after(timer.delay) };
     if (event) return { type: "STEP_TYPE_EVENT", event: event.name, eventKey: event.key, until: after(event.timeout) };
     if (signal) return { type: "STEP_TYPE_SIGNAL", signalNumber: signal.number, until: after(signal.timeout) };
-    const { job: spec = {}, detach: detached = false } = child ?? {};
+    const { job: spec = {}, detach: detached = false, argumentsDigest } = child ?? {};
     const { job, recorded } = this.memory.add(Object.assign(spec, { tenant: this.parent.job.tenant }));
     Object.assign(job, { parent: this.parent.job.id, parentStep: name });
     this.started.push({ ...recorded, step: name, detached });
-    return { type: "STEP_TYPE_CHILD", childId: recorded.id, childKind: recorded.kind, detached };
+    return { type: "STEP_TYPE_CHILD", childId: recorded.id, childKind: recorded.kind, detached, argumentsDigest };
   }
 
   async #outcome({ name = "", type, signalNumber = 0, childId = "" }: StepRecordJson): Promise<StepRecordJson | false> {
-    const { signals = {}, events = {}, childResults = {}, childFailures = {} } = this.supplied;
+    const { events = {}, childResults = {}, childFailures = {} } = this.supplied;
     if (type === "STEP_TYPE_EVENT") return Object.hasOwn(events, name) && message(`events.${name}`, events[name]);
     if (type === "STEP_TYPE_SIGNAL") {
-      const payloads = (Object.hasOwn(signals, name) && signals[name]) || [];
-      if (signalNumber <= payloads.length) return message(`signals.${name}`, payloads[signalNumber - 1]);
-      const sent = this.parent.signals.filter((signal) => signal.name === name)[signalNumber - 1];
+      const sent = this.signals.filter((signal) => signal.name === name)[signalNumber - 1];
       return sent !== undefined && { state: "STEP_STATE_SUCCEEDED", messageId: sent.signalId, payload: sent.payload };
     }
     const child = this.memory.jobs.get(childId);

@@ -15,13 +15,18 @@ import { BatchService } from "../gen/muster/v1/batches_pb.js";
 import { JobState as WireState } from "../gen/muster/v1/jobs_pb.js";
 import { callWithCapacity, capacityDelay } from "./capacity.js";
 import { Children } from "./children.js";
-import type { Handler, JobContext, Middleware, ParentResult } from "./context.js";
+import type { FailedJob, Handler, JobContext, Middleware, ParentResult } from "./context.js";
+import { Continuation } from "./continuation.js";
+import { failedJobOf } from "./failed-job.js";
 import { Layers } from "./layers.js";
-import type { Note, Outcome, StopReason } from "./messages.js";
+import type { Host, Note, Outcome, StopReason } from "./messages.js";
 import { failureOutcome, JobStopped, Permanent, Retry, sealFailure, snoozeIfUncaught, workerError } from "./outcome.js";
 import { payloadOf, type StartedJob } from "./start.js";
 import type { DurableCalls, ReceivedEvent, StepOptions } from "./steps/api.js";
 import { CheckpointGuard } from "./steps/checkpoints.js";
+import { notKept } from "./steps/errors.js";
+import { hasLevel6 } from "./steps/owner.js";
+import type { StepFunction } from "./steps/runner.js";
 import { Steps } from "./steps/steps.js";
 import { Waits } from "./steps/waits.js";
 import { CHECKPOINT_LIMIT, encodeValue, RESULT_LIMIT, sealValue } from "./values.js";
@@ -36,17 +41,6 @@ export interface Registration<State> {
   /** Undefined for the fallback handler. */
   job: AnyJob | undefined;
   handler: Handler<never, unknown, State>;
-}
-
-/** An attempt's link to the worker that runs it. */
-export interface Host {
-  /** In milliseconds. */
-  readonly reconnectGrace?: number;
-  note(fence: bigint, note: Note): void;
-  /** Delivers pending stop requests without returning to the event loop. */
-  poll(): void;
-  /** Writes to the worker's own log. */
-  warn(message: string): void;
 }
 
 /** One run of a handler. It is also the context that the handler receives. */
@@ -64,6 +58,10 @@ export class Attempt<State> implements JobContext<State> {
   #children: Children | undefined;
   #checkpointGuard: CheckpointGuard | undefined;
   #parents: Record<string, ParentResult> | undefined;
+  #failedJob: FailedJob | undefined;
+  #continuation: Continuation | undefined;
+  #warnings: Set<string> | undefined;
+  #notedAt = 0;
 
   readonly id: string;
   readonly tenant: string;
@@ -93,7 +91,7 @@ export class Attempt<State> implements JobContext<State> {
     readonly state: State,
   ) {
     this.#job = job;
-    this.#scope = scope.withTenant(job.tenant);
+    this.#scope = scope.forAttempt(job.tenant, hasLevel6(job));
     this.#host = host;
     this.id = job.id;
     this.tenant = job.tenant;
@@ -116,17 +114,31 @@ export class Attempt<State> implements JobContext<State> {
     return this.#host;
   }
 
+  get slots(): number {
+    return this.#job.slots;
+  }
+
+  get generation(): number {
+    return this.#job.rare?.generation ?? 0;
+  }
+
+  get failedJob(): FailedJob | undefined {
+    const failed = this.#job.rare?.failedJob;
+    return failed && (this.#failedJob ??= failedJobOf(this.#scope.codec, this.tenant, failed));
+  }
+
   get stopped(): boolean {
     return this.#stopped !== undefined;
   }
 
   get suspended(): boolean {
-    return this.#steps?.branches.interruption?.suspension !== undefined;
+    return this.#steps?.driver.interruption?.suspension !== undefined;
   }
 
   get signal(): AbortSignal {
-    if (!this.#isInStep) this.#hasReadSignal = true;
-    return this.#signal;
+    const caller = this.#steps?.functions.caller;
+    if (!caller) this.#hasReadSignal = true;
+    return caller?.signal ?? this.#signal;
   }
 
   /** Created on demand, because an AbortController costs more than the rest of a short attempt. */
@@ -198,12 +210,16 @@ export class Attempt<State> implements JobContext<State> {
   readonly log = (...values: unknown[]): void => {
     // An earlier run of the handler has logged these lines.
     if (this.#job.timeline && this.#useSteps().journal.replaying) return this.heartbeat();
+    this.#log(values);
+  };
+
+  #log(values: unknown[]): void {
     const lines = format(...values)
       .replace(/\r?\n$/, "")
       .split(/\r?\n/)
       .slice(-LINES_MAX);
     this.#note({ lines: lines.map((line) => this.#scope.codec.sealText(this, truncate(line, LINE_BYTES_MAX))) });
-  };
+  }
 
   readonly logDebug = (...values: unknown[]): void => {
     if (this.debug) this.log(...values);
@@ -227,8 +243,8 @@ export class Attempt<State> implements JobContext<State> {
     }
   };
 
-  readonly step = <T>(name: string, run: () => T | Promise<T>, options?: StepOptions): Promise<T> =>
-    this.#useSteps().run(name, run, options) as Promise<T>;
+  readonly step = <T>(name: string, run: (signal: AbortSignal) => T | Promise<T>, options?: StepOptions): Promise<T> =>
+    this.#useSteps().run(name, run as StepFunction, options) as Promise<T>;
 
   // These are getters, so that a job that does not wait creates none of the functions.
   get sleepFor(): DurableCalls["sleepFor"] {
@@ -272,7 +288,7 @@ export class Attempt<State> implements JobContext<State> {
   }
 
   readonly onSuccess = (job: AnyJob, input: unknown, options: EnqueueOptions = {}): void => {
-    if (this.#steps?.branches.interruption) return;
+    if (this.#steps?.driver.interruption) return;
     if (this.#finished) throw new InvalidArgumentError("onSuccess", "was called after the handler returned");
     (this.#children ??= new Children(this.#scope, this.metadata)).add({ job, input, options });
     this.#steps?.functions.noteFollowUp();
@@ -280,17 +296,32 @@ export class Attempt<State> implements JobContext<State> {
   };
 
   readonly extendBatch = (requests: readonly JobRequest[]): Promise<void> => {
-    const { branches, functions } = this.#useSteps();
+    const { driver, functions } = this.#useSteps();
     // The caller may be a step's function, which must return before the attempt can end.
-    if (branches.interruption && !functions.isAnyRunning) return branches.block();
-    return branches.track(() => this.#extendBatch(requests));
+    if (driver.interruption && !functions.isAnyRunning) return driver.late.reject("extendBatch");
+    return driver.track(() => this.#extendBatch(requests));
   };
+
+  /** A getter, so that a job that does not continue does not create the function. */
+  get continueWith(): JobContext["continueWith"] {
+    return (input) => {
+      const steps = this.#useSteps();
+      if (this.grouped || this.#isInStep)
+        throw notKept(Permanent, "continueWith cannot be called in a group handler or in the function of a step");
+      if (steps.driver.isOver || steps.driver.closed) steps.driver.late.note();
+      else if (!this.#continuation) {
+        this.#continuation = new Continuation(input);
+        this.#layers.replace(steps.finish());
+      }
+      return new Promise(() => {});
+    };
+  }
 
   stop(reason: StopReason): void {
     // A lost lease overrides the other reasons, because nothing that the handler does afterwards is recorded.
     if (!this.#stopped || reason === "leaseLost") this.#stopped = new JobStopped(reason);
     this.#controller?.abort(this.#stopped);
-    this.#steps?.stopped(this.#stopped);
+    this.#steps?.driver.schedule();
   }
 
   /** The outcome of this attempt if its process exits with this error. */
@@ -332,18 +363,25 @@ export class Attempt<State> implements JobContext<State> {
       }
       if (this.#steps) await this.#steps.close(true);
       this.#finished = true;
-      const suspension = this.#steps?.branches.interruption?.suspension;
-      if (suspension) return { type: "suspended", ...suspension };
-      const plain = encodeValue("result", output);
+      const suspension = this.#steps?.driver.interruption?.suspension;
+      if (suspension) return { type: "suspended", ...suspension, recheck: this.#steps?.driver.late.recheck };
+      const continuation = this.#continuation;
+      const next =
+        continuation &&
+        (await this.#require("Encode", () => continuation.seal(this.#scope.codec, this.#job, registration.job)));
+      const plain = encodeValue("result", next ? undefined : output);
       const schema = registration.job?.output;
-      if (schema)
+      if (schema && !next)
         await this.#require("Encode", async () =>
           validate("result", schema, this.#scope.codec.deliver(decodeJson("result", plain))),
         );
       const added = this.#children;
       const children = added && (await this.#require("ChildRefused", () => added.finish()));
+      const signals = (this.#job.timeline ? this.#useSteps() : this.#steps)?.journal.readSignals;
+      const readSignals = signals && [...signals];
+      if (next) return { type: "continued", ...next, children, readSignals };
       const result = plain.length > 0 ? sealValue(this.#scope.codec, this, "result", plain, RESULT_LIMIT) : undefined;
-      return { type: "succeeded", result, children };
+      return { type: "succeeded", result, children, readSignals };
     } catch (error) {
       this.#finished = true;
       this.thrown = error;
@@ -354,7 +392,7 @@ export class Attempt<State> implements JobContext<State> {
   /** Runs the middleware at `index` and everything inside it. */
   #enter(index: number, registration: Registration<State>, middleware: readonly Middleware<State>[]): Promise<unknown> {
     return this.#layers.enter(async () => {
-      if (this.#steps?.branches.interruption) return this.#steps.branches.block();
+      if (this.#steps?.driver.interruption) return this.#steps.driver.late.reject("next");
       const layer = middleware[index];
       if (layer) return layer(this, () => this.#enter(index + 1, registration, middleware));
       try {
@@ -363,8 +401,9 @@ export class Attempt<State> implements JobContext<State> {
         if (this.#steps) await this.#steps.finish();
         return output;
       } finally {
+        this.#steps?.driver.late.note();
         // A branch that the handler has left behind must not suspend the job while the middleware finishes.
-        this.#steps?.branches.discardWaiters();
+        this.#steps?.driver.discardWaits();
       }
     });
   }
@@ -393,32 +432,40 @@ export class Attempt<State> implements JobContext<State> {
   }
 
   #note(note: Note): void {
-    if (!this.#finished) this.#host.note(this.fence, note);
+    if (this.#finished) return;
+    if (this.#job.rare?.heartbeatTimeout) this.#notedAt = now();
+    this.#host.note(this.fence, note);
+  }
+
+  #warnInLog(warningClass: string, message: string): void {
+    if (this.#warnings?.has(warningClass)) return;
+    (this.#warnings ??= new Set()).add(warningClass);
+    this.#log([`${warningClass}: ${message}`]);
+    this.#host.warn(`Job ${this.id} (${this.kind}): ${warningClass}: ${message}`);
+  }
+
+  #timeAtShare(share: number): number {
+    const { leasedAt, timeout, rare } = this.#job;
+    const heartbeatEnd = Math.max(leasedAt, this.#notedAt) + share * (rare?.heartbeatTimeout ?? Infinity);
+    return Math.min(leasedAt + share * timeout, heartbeatEnd);
   }
 
   #useSteps(): Steps {
     return (this.#steps ??= new Steps({
       job: this.#job,
       scope: this.#scope,
-      poll: () => this.#host.poll(),
-      reconnectGrace: this.#host.reconnectGrace,
+      host: this.#host,
+      layers: this.#layers,
       stop: () => this.#stopped,
       stopSignal: () => this.#signal,
       hasReadSignal: () => this.#hasReadSignal,
       timeLeft: this.timeLeft,
+      timeAtShare: (share) => this.#timeAtShare(share),
       heartbeat: this.heartbeat,
       warn: (message) => this.#host.warn(message),
+      warnInLog: (warningClass, message) => this.#warnInLog(warningClass, message),
       isGrouped: () => this.grouped,
       checkpointGuard: () => this.#checkpointGuard,
-      ended: ({ error }) => this.#layers.release(error),
-      calledLate: ({ error }) => {
-        // The caller may be middleware, which then cannot return by itself.
-        if (this.#layers.release(error) || error) return;
-        this.#host.warn(
-          `Job ${this.id} (${this.kind}) made a step call after it was suspended, so the call was ignored. ` +
-            "One branch of its handler awaited other work while another branch waited; move that work into a step",
-        );
-      },
     }));
   }
 
@@ -430,7 +477,7 @@ export class Attempt<State> implements JobContext<State> {
     const jobs = await buildAll(this.#scope, requests, CALL_JOBS_MAX);
     if (jobs.length === 0) return;
     const request = { jobId: this.id, fence: String(this.fence), jobs };
-    const send = (): Promise<void> =>
+    const send = (): Promise<unknown> =>
       callWithCapacity(this.#useSteps().owner, BatchService.method.extendBatch, request);
     try {
       await traceSend(jobs, send, { request, inherited: this.metadata });

@@ -3,7 +3,7 @@
 import type { DescMethod } from "@bufbuild/protobuf";
 import { OutcomeUnknownError, RequestError } from "../core/errors.js";
 import { backoff, now, pause, SECOND } from "../core/time.js";
-import type { Request } from "../net/backend.js";
+import type { Request, Response } from "../net/backend.js";
 import type { StepOwner } from "./steps/owner.js";
 
 /** A quarter of the shortest heartbeat timeout. */
@@ -22,15 +22,14 @@ export async function callWithCapacity<M extends DescMethod>(
   owner: StepOwner,
   method: M,
   request: Request<M>,
-): Promise<void> {
+): Promise<Response<M>> {
   const timeout = owner.scope.backend.settings?.timeout ?? 0;
   let deadline = now() + timeout;
   let paced = 0;
   let unknown: OutcomeUnknownError | undefined;
   for (;;) {
     try {
-      await owner.scope.call(method, request, { failIfFull: true, extraTime: owner.reconnectGrace });
-      return;
+      return await owner.scope.call(method, request, { failIfFull: true, extraTime: owner.host.reconnectGrace });
     } catch (error) {
       if (!(error instanceof RequestError)) throw error;
       let delay = capacityDelay(error);

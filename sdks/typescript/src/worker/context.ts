@@ -1,5 +1,6 @@
-import type { JobFailure, JobState } from "../client/info.js";
+import type { JobFailure, JobState, StepInfo } from "../client/info.js";
 import type { EnqueueOptions, JobDefinition, JobRequest } from "../client/job.js";
+import type { Duration } from "../core/check.js";
 import type { IfJsonChanges, Jsonified } from "../core/json-type.js";
 import type { DurableCalls, ReceivedEvent, StepOptions } from "./steps/api.js";
 
@@ -13,6 +14,19 @@ export interface ParentResult {
   /** The result was omitted because of a size or memory limit. Read it with `muster.job(id).result()`. */
   omitted: boolean;
 }
+
+/** The job for which an `onFailure` job runs, as it was when it finished. */
+export interface FailedJob {
+  id: string;
+  kind: string;
+  /** `dead`, `cancelled` or `expired`. */
+  state: JobState;
+  error: JobFailure | undefined;
+  /** Its steps other than signals, by name. A function may also have had its effect without being stored. */
+  steps: Readonly<Record<string, StepInfo>>;
+}
+
+type TimedStepOptions = StepOptions & { timeout: Duration };
 
 /** The running attempt of a job. Its members can be destructured. */
 export interface JobContext<State = undefined> extends DurableCalls {
@@ -41,9 +55,16 @@ export interface JobContext<State = undefined> extends DurableCalls {
   readonly parents: Readonly<Record<string, ParentResult>>;
   /** The event that the job waited for. */
   readonly event: ReceivedEvent | undefined;
+  /** The job that did not succeed, if this is its `onFailure` job. */
+  readonly failedJob: FailedJob | undefined;
+  /** The number of times that the job has called `continueWith`. */
+  readonly generation: number;
   /** The worker's shared state. */
   readonly state: State;
-  /** Aborts with a `JobStopped` when the job is cancelled, its lease is lost or the worker must stop. */
+  /**
+   * Aborts with a `JobStopped` when the job is cancelled, its lease is lost or the worker must stop.
+   * Inside the function of a step, it also aborts at the step's `timeout`.
+   */
   readonly signal: AbortSignal;
   /** Whether the job has been suspended. Middleware can test it after `next()` has returned. */
   readonly suspended: boolean;
@@ -59,7 +80,18 @@ export interface JobContext<State = undefined> extends DurableCalls {
   readonly step: {
     <T>(name: IfJsonChanges<T, string>, run: () => T | Promise<T>, options?: StepOptions): Promise<Jsonified<T>>;
     <T>(name: string, run: () => T | Promise<T>, options?: StepOptions): Promise<T>;
+    <T>(
+      name: IfJsonChanges<T, string>,
+      run: (signal: AbortSignal) => T | Promise<T>,
+      options: TimedStepOptions,
+    ): Promise<Jsonified<T>>;
+    <T>(name: string, run: (signal: AbortSignal) => T | Promise<T>, options: TimedStepOptions): Promise<T>;
   };
+  /**
+   * Ends the run as a success does, and starts the job again with this input, its unread signals and no steps.
+   * The promise never settles; return it from the handler.
+   */
+  readonly continueWith: (input: unknown) => Promise<never>;
   /** Stores a JSON value of up to 64 KiB for the next attempt. It is sent within a second. */
   readonly checkpoint: (value: unknown) => void;
   /** The checkpoint that an earlier attempt stored, or `undefined` if there is none or it cannot be decrypted. */

@@ -8,10 +8,20 @@ import { pack, unpack } from "../core/clone.js";
 import commonjs from "../core/commonjs.cjs";
 import { MusterError, NotDoneError } from "../core/errors.js";
 import { SECOND } from "../core/time.js";
-import type { Attempt, Host } from "./attempt.js";
+import type { Attempt } from "./attempt.js";
 import { describeExit, observeExit, type Uncaught } from "./exit.js";
 import { Gate } from "./gate.js";
-import type { FromHandlers, Note, Outcome, ThreadConfig, ThreadData, ToHandlers, WorkerStats } from "./messages.js";
+import type {
+  Amendment,
+  FromHandlers,
+  Host,
+  Note,
+  Outcome,
+  ThreadConfig,
+  ThreadData,
+  ToHandlers,
+  WorkerStats,
+} from "./messages.js";
 import type { Logger } from "./options.js";
 import { describe } from "./outcome.js";
 import { fromStart, type Start, type StartedJob } from "./start.js";
@@ -27,6 +37,8 @@ export interface Runner<State> {
 export class Executor<State> implements Host {
   /** Settles when the worker has stopped. */
   readonly done: Promise<WorkerStats>;
+  readonly lingering = new Set<() => void>();
+  isDraining = false;
   readonly #port: MessagePort;
   readonly #gate = new Gate();
   readonly #attempts = new Map<bigint, Attempt<State>>();
@@ -37,6 +49,9 @@ export class Executor<State> implements Host {
   /** The tenant of all jobs so far, or `null` if there have been several tenants. */
   #onlyTenant: string | null | undefined;
   #stopObserving: (() => void) | undefined;
+  #slots = 0;
+  #slotsElsewhere = 0;
+  #lastJobId = "";
   #pinged = false;
   #stopping = false;
   #finish: (result: WorkerStats | Error) => void = () => {};
@@ -81,6 +96,18 @@ export class Executor<State> implements Host {
     return Math.min(this.config.reconnectGrace, this.config.sessionTtl);
   }
 
+  get rechecks(): boolean {
+    return this.config.rechecks;
+  }
+
+  hasFreeSlot(jobIds: readonly string[]): boolean {
+    return this.#slots + this.#slotsElsewhere < this.config.concurrency || jobIds.includes(this.#lastJobId);
+  }
+
+  amend(amendment: Amendment): void {
+    this.#send({ type: "amend", amendment });
+  }
+
   shutdown(immediate: boolean): void {
     this.#stopping = true;
     this.#flush();
@@ -114,15 +141,22 @@ export class Executor<State> implements Host {
       this.#attempts.get(message.fence)?.stop(message.reason);
     } else if (message.type === "ping") {
       this.#pinged = true;
+    } else if (message.type === "drain") {
+      this.isDraining = true;
+      for (const wake of this.lingering) wake();
     } else if (message.type === "start") {
+      this.#slotsElsewhere = message.slotsElsewhere;
       for (const start of Array.isArray(message.jobs) ? message.jobs : unpack<Start[]>(message.jobs)) {
         const job = fromStart(start);
         const attempt = this.runner.create(job, this);
         this.#attempts.set(attempt.fence, attempt);
+        this.#slots += job.slots;
+        this.#lastJobId = job.id;
         this.#unstarted.push([job.ticket, attempt]);
         if (this.#onlyTenant !== attempt.tenant)
           this.#onlyTenant = this.#onlyTenant === undefined ? attempt.tenant : null;
       }
+      if (!this.hasFreeSlot([])) for (const wake of this.lingering) wake();
     }
   }
 
@@ -141,7 +175,7 @@ export class Executor<State> implements Host {
       // The previous handler may have blocked for long enough that this job was cancelled, lost or handed back.
       this.poll();
       this.#respond();
-      if (!this.#gate.claim(ticket)) this.#attempts.delete(attempt.fence);
+      if (!this.#gate.claim(ticket)) this.#remove(attempt);
       else if (attempt.stopped || this.#stopping) this.#end(attempt, { type: "unstarted" });
       else void this.runner.run(attempt).then((outcome) => this.#end(attempt, outcome));
     }
@@ -154,8 +188,12 @@ export class Executor<State> implements Host {
     this.#send({ type: "pong", memory: this.config.supervised ? process.memoryUsage.rss() : 0 });
   }
 
+  #remove(attempt: Attempt<State>): void {
+    if (this.#attempts.delete(attempt.fence)) this.#slots -= attempt.slots;
+  }
+
   #end(attempt: Attempt<State>, outcome: Outcome): void {
-    this.#attempts.delete(attempt.fence);
+    this.#remove(attempt);
     if (this.#ended.push([attempt, outcome]) === 1) setImmediate(() => this.#flush());
     if (outcome.type === "failed" && !attempt.stopped) {
       const error = describe(attempt.thrown);

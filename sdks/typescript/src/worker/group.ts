@@ -3,9 +3,10 @@
 import { clearTimeout, setTimeout } from "node:timers";
 import * as check from "../core/check.js";
 import { SECOND } from "../core/time.js";
-import type { Attempt, Host } from "./attempt.js";
+import type { Attempt } from "./attempt.js";
 import { withoutCapture } from "./console.js";
 import type { Handler, JobContext } from "./context.js";
+import type { Host } from "./messages.js";
 import type { HandleOptions } from "./options.js";
 import { Retry, workerError } from "./outcome.js";
 

@@ -9,6 +9,16 @@ interface Layer {
 export class Layers {
   /** The layers that have not returned, outermost first. */
   readonly #active: Layer[] = [];
+  #hasJustReleased = false;
+
+  get isActive(): boolean {
+    return this.#active.length > 0;
+  }
+
+  /** Whether the running code is middleware that continues directly after a release. */
+  get isUnwinding(): boolean {
+    return this.#hasJustReleased && this.isActive;
+  }
 
   /** Runs a layer. The promise settles when the layer does, or when it is released. */
   enter(run: () => Promise<unknown>): Promise<unknown> {
@@ -22,12 +32,23 @@ export class Layers {
     });
   }
 
-  /** Makes the innermost layer throw `error`, or else return `undefined`. Returns false if all layers have returned. */
-  release(error: Error | undefined): boolean {
+  /** Makes the innermost layer throw `error`, or else return `undefined`. */
+  release(error: Error | undefined): void {
     const layer = this.#active.pop();
     if (error) layer?.reject(error);
     else layer?.resolve(undefined);
-    return layer !== undefined;
+    this.#hasJustReleased = true;
+    // A tick that a microtask requests runs after all other microtasks.
+    queueMicrotask(() => process.nextTick(() => (this.#hasJustReleased = false)));
+  }
+
+  /** Makes the layer that is now innermost settle like `outcome`, unless it settles by itself first. */
+  replace(outcome: Promise<unknown>): void {
+    const layer = this.#active.at(-1);
+    outcome.then(
+      (value) => layer && this.#leave(layer).resolve(value),
+      (error: unknown) => layer && this.#leave(layer).reject(error),
+    );
   }
 
   #leave(layer: Layer): Layer {

@@ -3,10 +3,10 @@
 import type { MessagePort } from "node:worker_threads";
 import type { JobFailure, Progress } from "../client/info.js";
 import type { ErrorDetails } from "../core/errors.js";
-import type { JobSpecJson } from "../gen/muster/v1/jobs_pb.js";
+import type { JobSpecJson, PayloadJson, StepIdJson } from "../gen/muster/v1/jobs_pb.js";
 import type { Settings } from "../net/settings.js";
 import type { Start } from "./start.js";
-import type { Suspension } from "./steps/branches.js";
+import type { Suspension } from "./steps/driver.js";
 
 export type StopReason = "cancel" | "leaseLost" | "shutdown";
 
@@ -15,6 +15,7 @@ export type WorkerStats = Record<
   | "succeeded"
   | "failed"
   | "suspended"
+  | "continued"
   | "snoozed"
   | "throttled"
   | "cancelled"
@@ -51,6 +52,8 @@ export interface ThreadConfig {
   hasLogger: boolean;
   /** False if the event loop may be paused on purpose, by a debugger or a test. */
   detectsBlocking: boolean;
+  /** False if the cluster has the clock of a test, on which a recheck would precede the end of every timeout. */
+  rechecks: boolean;
   /** Whether a supervisor in another process holds the session. */
   supervised: boolean;
   /** Whether the application listens for SIGHUP, which then does not shut the worker down. */
@@ -64,11 +67,58 @@ export interface ThreadData {
   memory: SharedArrayBuffer;
 }
 
+/** An attempt's link to the worker that runs it. */
+export interface Host {
+  /** Milliseconds for which a lease outlives a broken connection. Its calls are retried for that much longer. */
+  readonly reconnectGrace?: number;
+  /** Whether suspensions are provisional. */
+  readonly rechecks: boolean;
+  /** Whether the worker is shutting down. */
+  readonly isDraining: boolean;
+  /** The callbacks of the runs that keep their slots while they wait. The worker calls them when it needs its slots. */
+  readonly lingering: Set<() => void>;
+  /** Whether the worker has a free slot, or has just given its last one to one of these jobs. */
+  hasFreeSlot(jobIds: readonly string[]): boolean;
+  note(fence: bigint, note: Note): void;
+  amend?(amendment: Amendment): void;
+  /** Delivers pending stop requests without returning to the event loop. */
+  poll(): void;
+  /** Writes to the worker's own log. */
+  warn(message: string): void;
+}
+
+/** Makes a suspension provisional. Times are in milliseconds. */
+export interface Recheck {
+  linger: number;
+  /** The delay after which the job runs again. */
+  after?: number;
+  /** The suspension becomes final if the handler's process reports no late call within this time. */
+  watchFor?: number;
+}
+
+/** Resumes a suspended job, or makes its suspension final. */
+export interface Amendment {
+  jobId: string;
+  tenant: string;
+  fence: bigint;
+  isFinal: boolean;
+  /** Milliseconds. */
+  linger?: number;
+  busy?: string;
+}
+
+/** The parts that a success and a continuation have in common. */
+export interface Completion {
+  children?: JobSpecJson[];
+  readSignals?: StepIdJson[];
+}
+
 /** How an attempt ended. Its data is already encrypted, and times are in milliseconds. */
 export type Outcome =
-  | { type: "succeeded"; result?: Uint8Array; children?: JobSpecJson[] }
+  | ({ type: "succeeded"; result?: Uint8Array } & Completion)
+  | ({ type: "continued"; payload: PayloadJson; schemaVersion: number } & Completion)
   | { type: "failed"; error: JobFailure; permanent: boolean; after?: number; crashed?: boolean; failedSteps?: string[] }
-  | ({ type: "suspended" } & Suspension)
+  | ({ type: "suspended"; recheck?: Recheck } & Suspension)
   | { type: "snoozed"; error: JobFailure; after: number }
   | { type: "throttled"; error: JobFailure; after: number; key: string }
   | { type: "unstarted" };
@@ -83,6 +133,7 @@ export interface Note {
 export type FromHandlers =
   | { type: "ended"; attempts: [fence: bigint, outcome: Outcome][] }
   | { type: "note"; fence: bigint; note: Note }
+  | { type: "amend"; amendment: Amendment }
   | { type: "shutdown"; immediate: boolean }
   // `memory` is the resident size of a supervised process, in bytes.
   | { type: "pong"; memory: number }
@@ -95,7 +146,10 @@ export type FromHandlers =
 
 export type ToHandlers =
   // A supervisor packs the jobs, so that the relay thread does not have to decode them.
-  | { type: "start"; jobs: Start[] | Uint8Array }
+  // `slotsElsewhere` counts the occupied slots of the worker's other processes.
+  | { type: "start"; jobs: Start[] | Uint8Array; slotsElsewhere: number }
+  // The worker has started to shut down.
+  | { type: "drain" }
   | { type: "stop"; fence: bigint; reason: StopReason }
   | { type: "ping" }
   // The helper thread responds to this message itself, with `recalled`.

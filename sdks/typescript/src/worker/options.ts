@@ -115,7 +115,7 @@ function listenAddress(field: string, value: unknown): ThreadConfig["healthAddre
 export function resolveOptions(
   options: WorkerOptions<unknown>,
   supervised = false,
-): Omit<ThreadConfig, "settings" | "tenant" | "kinds" | "routes" | "detectsBlocking" | "handlesHangup"> {
+): Omit<ThreadConfig, "settings" | "tenant" | "kinds" | "routes" | "detectsBlocking" | "rechecks" | "handlesHangup"> {
   check.options("options", options, KNOWN);
   check.optional(check.boolean, "captureConsole", options.captureConsole);
   if (options.logger !== undefined) {

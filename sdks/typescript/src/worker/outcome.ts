@@ -77,7 +77,16 @@ export class JobStopped extends Error {
   }
 }
 
-brand({ Permanent, Retry, Snooze, Throttled, JobStopped });
+/** A branch of a handler called a step after its run had ended. The step did not run. */
+export class Suspended extends Error {
+  override name = "Suspended";
+
+  constructor() {
+    super("This run of the handler has ended, so it cannot call steps");
+  }
+}
+
+brand({ Permanent, Retry, Snooze, Throttled, JobStopped, Suspended });
 
 /** A failure that the worker itself detects, under the error class that all Muster clients use for it. */
 export function workerError(type: typeof Permanent | typeof Retry, name: string, cause: unknown): Error {
@@ -105,7 +114,7 @@ function snoozeDelay(thrown: unknown): number | undefined {
 
 /** Whether the error controls the job instead of reporting a failure. */
 export function isControlFlow(thrown: unknown): boolean {
-  return snoozeDelay(thrown) !== undefined || thrown instanceof Throttled || thrown instanceof JobStopped;
+  return snoozeDelay(thrown) !== undefined || [Throttled, JobStopped, Suspended].some((type) => thrown instanceof type);
 }
 
 /** An error and the errors that it wraps, up to `max` in total. */

@@ -144,6 +144,7 @@ export class Worker<State = undefined> {
       kinds,
       routes,
       detectsBlocking: !this.#isTestCopy && !commonjs.isDebugging(),
+      rechecks: !this.#isTestCopy,
       handlesHangup: process.listenerCount("SIGHUP") > 0,
       settings,
       tenant: this.scope.tenant,

@@ -73,3 +73,9 @@ export async function waits({
   const typed = await race([receive<number, "approval">("approval"), sleepFor("limit", "3d")]);
   if (typed.name !== "limit") expectType<ReceivedEvent<number>>()(typed.value, true);
 }
+
+export async function timedSteps(job: JobContext): Promise<void> {
+  const aborted: boolean = await job.step("timed", (signal) => signal.aborted, { timeout: "1s", attempts: 2 });
+  // @ts-expect-error Only a function with a timeout receives a signal.
+  await job.step("untimed", (signal: AbortSignal) => signal.aborted === aborted);
+}

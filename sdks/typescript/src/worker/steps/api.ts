@@ -1,6 +1,7 @@
 // The public types of durable functions.
 
 import type { EnqueueOptions, JobDefinition } from "../../client/job.js";
+import type { Backoff } from "../../client/options.js";
 import type { Duration } from "../../core/check.js";
 
 /** An event or a signal. */
@@ -31,6 +32,12 @@ export type Winner<Waits> = Waits extends Wait<infer Result, infer Name> ? { nam
 export interface StepOptions {
   /** If the function throws, store the error and throw a `StepFailed`, now and in every replay. Default: false. */
   recordErrors?: boolean;
+  /** The number of tries, from 1 to 100. The job is suspended between them, and the last error is recorded. */
+  attempts?: number;
+  /** The delay between tries. Default: exponential from 1 second to 1 minute. */
+  backoff?: Backoff;
+  /** The time limit of one try. It aborts the function's signal, and the try fails with `StepTimedOut` once it returns. */
+  timeout?: Duration;
 }
 
 export interface ReceiveOptions {
@@ -100,6 +107,6 @@ export interface DurableCalls {
   readonly gather: <const Waits extends readonly Wait[]>(
     waits: Waits,
   ) => Promise<{ -readonly [Index in keyof Waits]: Awaited<Waits[Index]> }>;
-  /** Returns the wait that completed first. Unlike with `Promise.race`, every replay has the same winner. */
+  /** Returns the wait that completed first. Unlike with `Promise.race`, a signal that loses stays unread. */
   readonly race: <const Waits extends readonly Wait[]>(waits: Waits) => Promise<Winner<Waits[number]>>;
 }

@@ -36,7 +36,12 @@ export class StepMismatch extends Retry {
   override name = "StepMismatch";
 }
 
-brand({ StepFailed, ChildFailed, StepMismatch });
+/** The function of a step ran for longer than its `timeout`. */
+export class StepTimedOut extends Error {
+  override name = "StepTimedOut";
+}
+
+brand({ StepFailed, ChildFailed, StepMismatch, StepTimedOut });
 
 /** The error for a step that the cluster did not store. */
 export function notKept(type: typeof Permanent | typeof Retry, cause: unknown): Error {

@@ -9,6 +9,8 @@ export interface Execution {
   readonly outer: Execution | undefined;
   /** The name of this step or a nested one, if its function has called `onSuccess`. */
   followUpStep?: string;
+  /** Aborts on a stop, and when this step or one around it times out. Undefined if none of them has a timeout. */
+  signal?: AbortSignal;
 }
 
 const currentExecution = new AsyncLocalStorage<Execution>();
@@ -17,6 +19,10 @@ let runningInProcess = 0;
 
 export class Functions {
   readonly #running = new Set<Execution>();
+  /** True while a function runs up to its first `await`. */
+  isStarting = false;
+  /** The first step that called `onSuccess` and that a replay would skip. */
+  storedFollowUpStep: string | undefined;
 
   get isAnyRunning(): boolean {
     return this.#running.size > 0;
@@ -32,12 +38,26 @@ export class Functions {
     this.#running.add(execution);
     runningInProcess++;
     try {
-      return await currentExecution.run(execution, run);
+      return await currentExecution.run(execution, () => this.#start(run));
     } finally {
       this.#running.delete(execution);
       // On Node.js 20 and 22, an enabled storage slows down every promise in the process, including those of other jobs.
       if (--runningInProcess === 0) currentExecution.disable();
     }
+  }
+
+  #start(run: () => unknown): unknown {
+    const before = this.isStarting;
+    this.isStarting = true;
+    try {
+      return run();
+    } finally {
+      this.isStarting = before;
+    }
+  }
+
+  noteStored({ followUpStep }: Execution): void {
+    this.storedFollowUpStep ??= followUpStep;
   }
 
   /** Notes a call of `onSuccess`. A replay skips that call if the calling step or any step around it is stored. */

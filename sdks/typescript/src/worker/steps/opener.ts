@@ -6,11 +6,11 @@ import { SECOND } from "../../core/time.js";
 import type { StepIdJson } from "../../gen/muster/v1/jobs_pb.js";
 import { type NewStepJson, WorkerService } from "../../gen/muster/v1/workers_pb.js";
 import { JobStopped, Permanent, Snooze } from "../outcome.js";
-import type { Branches } from "./branches.js";
+import type { Driver } from "./driver.js";
 import { notKept, rejected } from "./errors.js";
 import type { Journal } from "./journal.js";
 import type { StopLatch } from "./latch.js";
-import type { StepOwner } from "./owner.js";
+import { hasLevel6, type StepOwner } from "./owner.js";
 import { ignoreUnhandledStops } from "./unawaited.js";
 
 const BATCH_STEPS_MAX = 100;
@@ -64,30 +64,30 @@ export class Opener {
   constructor(
     private readonly owner: StepOwner,
     private readonly journal: Journal,
-    private readonly branches: Branches,
+    private readonly driver: Driver,
     private readonly latch: StopLatch,
   ) {}
 
   add(opening: Opening, wait: NewWait): void {
     // The wait is awaited only when its turn comes.
     wait.pending?.catch(() => {});
-    if (this.branches.interruption || this.branches.closed) return;
+    if (this.driver.interruption || this.driver.closed) return;
     this.#queue.push({ ...wait, opening });
-    this.busy ??= this.branches.track(() => this.#drain());
+    this.busy ??= this.driver.track(() => this.#drain());
   }
 
   /** Interrupts the handler if a wait that it has not awaited could not be opened, so that the error is not lost. */
   reportUnobserved(): void {
     const failure = this.#failed.find((opening) => !opening.observed)?.failure;
     if (failure)
-      this.branches.interrupt(failure.error instanceof Error ? failure.error : new Error(String(failure.error)));
+      this.driver.interrupt(failure.error instanceof Error ? failure.error : new Error(String(failure.error)));
   }
 
   async #drain(): Promise<void> {
     await setImmediate();
-    while (this.#queue.length > 0 && !this.branches.interruption) {
+    while (this.#queue.length > 0 && !this.driver.interruption) {
       await this.#open(await this.#takeBatch());
-      this.branches.wake();
+      this.driver.wake();
     }
     this.busy = undefined;
   }
@@ -110,11 +110,11 @@ export class Opener {
 
   async #open(batch: Queued[]): Promise<void> {
     const [first] = batch;
-    if (!first || this.branches.interruption) return;
+    if (!first || this.driver.interruption) return;
     const { job, scope } = this.owner;
-    this.owner.poll();
+    this.owner.host.poll();
     const stop = this.latch.rejection;
-    if (stop?.reason === "leaseLost") return this.branches.interrupt(stop);
+    if (stop?.reason === "leaseLost") return this.driver.interrupt(stop);
     if (stop) {
       ignoreUnhandledStops();
       for (const { opening } of [...batch, ...this.#queue.splice(0)]) this.#fail(opening, stop);
@@ -125,11 +125,14 @@ export class Opener {
       fence: String(job.fence),
       steps: batch.map(({ step }) => step),
       afterPosition: this.journal.position,
+      withFunctions: hasLevel6(job) || undefined,
     };
     try {
       // Waiting for capacity here would occupy a slot that the job's children may need.
-      const options = { failIfFull: true, extraTime: this.owner.reconnectGrace };
-      const { steps = [] } = await scope.call(WorkerService.method.openSteps, request, options);
+      const options = { failIfFull: true, extraTime: this.owner.host.reconnectGrace };
+      const { steps = [] } = await this.driver.write(() =>
+        scope.call(WorkerService.method.openSteps, request, options),
+      );
       this.journal.merge(steps);
       for (const { opening } of batch) {
         opening.unopened = false;
@@ -138,13 +141,16 @@ export class Opener {
     } catch (error) {
       if (batch.length > 1 && concernsSteps(error)) {
         // Separate requests identify the rejected step, and let a single child exceed a full quota.
-        for (const wait of batch) await this.#open([wait]);
+        for (const wait of batch) {
+          await this.#open([wait]);
+          this.driver.wake();
+        }
         return;
       }
       const snooze = snoozeFor(error);
       const thrown = snooze ?? rejected(`Step "${first.step.name}" could not be opened`, error, needsUpgrade(error));
       // A handler that caught a temporary error would take a path that its replay does not take.
-      if (snooze || !concernsSteps(error)) this.branches.interrupt(thrown);
+      if (snooze || !concernsSteps(error)) this.driver.interrupt(thrown);
       else this.#fail(first.opening, thrown);
     }
   }

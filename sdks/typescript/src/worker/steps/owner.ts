@@ -1,17 +1,16 @@
 import type { Scope } from "../../client/scope.js";
+import type { Layers } from "../layers.js";
+import type { Host } from "../messages.js";
 import type { JobStopped } from "../outcome.js";
 import type { StartedJob } from "../start.js";
-import type { BranchesOwner } from "./branches.js";
 import type { CheckpointGuard } from "./checkpoints.js";
 
 /** The attempt to which the steps belong. */
-export interface StepOwner extends Pick<BranchesOwner, "ended" | "calledLate"> {
+export interface StepOwner {
   readonly job: StartedJob;
   readonly scope: Scope;
-  /** Milliseconds for which the lease outlives a broken connection. Its calls are retried for that much longer. */
-  readonly reconnectGrace: number | undefined;
-  /** Delivers pending stop requests without returning to the event loop. */
-  poll(): void;
+  readonly host: Host;
+  readonly layers: Layers;
   /** Defined once the handler has been asked to stop. */
   stop(): JobStopped | undefined;
   /** The signal that aborts when the handler is asked to stop. */
@@ -20,11 +19,20 @@ export interface StepOwner extends Pick<BranchesOwner, "ended" | "calledLate"> {
   hasReadSignal(): boolean;
   /** Milliseconds until the attempt times out. */
   timeLeft(): number;
+  /** The time at which the attempt has used this part of its timeout or of its heartbeat timeout. */
+  timeAtShare(share: number): number;
   heartbeat(): void;
   /** Writes to the worker's own log. */
   warn(message: string): void;
+  /** Writes to the job's log and the worker's, once per attempt for each class. */
+  warnInLog(warningClass: string, message: string): void;
   /** Whether a group handler runs the job. */
   isGrouped(): boolean;
   /** Undefined until the handler calls `resume`. */
   checkpointGuard(): CheckpointGuard | undefined;
+}
+
+/** Whether the cluster supports the features of release 0.5. An older node rejects requests that contain their fields. */
+export function hasLevel6(job: Pick<StartedJob, "featureLevel">): boolean {
+  return job.featureLevel >= 6;
 }

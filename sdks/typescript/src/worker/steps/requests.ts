@@ -6,8 +6,9 @@ import * as check from "../../core/check.js";
 import { newId } from "../../core/id.js";
 import { inject, traceChild } from "../../core/tracing.js";
 import type { ChildOptions, ExpectOptions, ReceiveOptions } from "./api.js";
+import { argumentsDigest } from "./digest.js";
 import type { NewWait } from "./opener.js";
-import type { StepOwner } from "./owner.js";
+import { hasLevel6, type StepOwner } from "./owner.js";
 
 function timeoutOf({ timeout }: ReceiveOptions): string | undefined {
   return check.optional(check.duration, "timeout", timeout, 1, check.DECADE);
@@ -49,5 +50,6 @@ export function childStep(owner: StepOwner, name: string, job: AnyJob, input: un
   const builder = new SpecBuilder(owner.scope);
   const spec = builder.nested({ job, input, options }, "a child job", newId());
   inject(spec, traceChild(spec, owner.job.metadata), Infinity);
-  return { step: { name, child: { job: spec, detach } }, pending: builder.pending };
+  const digest = hasLevel6(owner.job) ? argumentsDigest(input, owner.scope.codec.keyring) : undefined;
+  return { step: { name, child: { job: spec, detach, argumentsDigest: digest } }, pending: builder.pending };
 }

@@ -1,6 +1,6 @@
 // Keeps the rejections that a handler has not awaited from ending the process.
 
-import { JobStopped, withCauses } from "../outcome.js";
+import { JobStopped, Suspended, withCauses } from "../outcome.js";
 
 const CAUSES_MAX = 10;
 
@@ -31,8 +31,8 @@ export class StepPromise<T> extends Promise<T> {
 let isIgnoringStops = false;
 
 /**
- * Ignores the unhandled rejections that `JobStopped` causes, because a stop can reject a branch before the handler
- * awaits it. A listener would also disable the default handling of all other rejections.
+ * Ignores the unhandled rejections that `JobStopped` and `Suspended` cause, because they can reject a branch that the
+ * handler does not await. A listener would also disable the default handling of all other rejections.
  */
 export function ignoreUnhandledStops(): void {
   if (isIgnoringStops) return;
@@ -40,6 +40,6 @@ export function ignoreUnhandledStops(): void {
   const emit = process.emit.bind(process) as (event: string, ...values: unknown[]) => boolean;
   process.emit = ((event: string, ...values: unknown[]): boolean =>
     (event === "unhandledRejection" &&
-      withCauses(values[0], CAUSES_MAX).some((error) => error instanceof JobStopped)) ||
+      withCauses(values[0], CAUSES_MAX).some((error) => error instanceof JobStopped || error instanceof Suspended)) ||
     emit(event, ...values)) as typeof process.emit;
 }

@@ -7,10 +7,11 @@ import { type AnyJob, checkDefinition } from "../../client/job.js";
 import * as check from "../../core/check.js";
 import { traceWait } from "../../core/tracing.js";
 import type { StepIdJson, StepRecordJson, StepTypeJson } from "../../gen/muster/v1/jobs_pb.js";
-import { JobStopped, Permanent } from "../outcome.js";
+import { JobStopped } from "../outcome.js";
 import type { ChildOptions, ChildWait, ExpectOptions, ReceiveOptions, Wait } from "./api.js";
-import type { Suspension } from "./branches.js";
-import { checked, notKept, unreadable } from "./errors.js";
+import { argumentsDigest } from "./digest.js";
+import type { Suspension } from "./driver.js";
+import { checked, unreadable } from "./errors.js";
 import { isCompleted, keyOf, NAME_BYTES_MAX } from "./journal.js";
 import { LazyPromise } from "./lazy.js";
 import type { NewWait, Opening } from "./opener.js";
@@ -23,10 +24,6 @@ interface Entry extends Opening {
   readonly output?: StandardSchemaV1 | undefined;
   /** Whether the handler has read the result. */
   read?: boolean;
-  /** Whether the wait has lost a race since a call last returned it. */
-  lost?: boolean;
-  /** Whether a later `receive` has continued the wait. The log does not show when it did so. */
-  continued?: boolean;
 }
 
 /** How many of several waits a branch needs. With `none`, they only have to be open. */
@@ -37,9 +34,11 @@ export class Waits {
   readonly #entries = new Map<unknown, Entry>();
   /** The waits for each signal name, by number. */
   readonly #signals = new Map<string, Wait[]>();
+  /** The unread waits for signals that have lost a race since a call last returned them. */
+  readonly #lostSignalWaits = new Set<Entry>();
   /** For each event name and key, the wait that lost a race since the handler last read such an event. */
   readonly #lostEventWaits = new Map<string, string>();
-  readonly #receivers = new Receivers((error) => this.#steps.branches.interrupt(error));
+  readonly #receivers = new Receivers((error) => this.#steps.driver.interrupt(error));
 
   constructor(steps: Steps) {
     this.#steps = steps;
@@ -61,22 +60,22 @@ export class Waits {
     const { output } = checked(() => checkDefinition(job));
     const describe = (): NewWait => childStep(this.#steps.owner, name, job, input, options);
     const handle = this.#named(name, "STEP_TYPE_CHILD", describe, output);
+    this.#compareArguments(name, input);
     const id = new LazyPromise(async () => (await this.#opened(this.#entryOf(handle))).childId ?? "");
     return Object.assign(handle, { id });
   };
 
   readonly receive = (name: string, options: ReceiveOptions = {}): Wait => {
-    this.#checkCanWait();
+    this.#steps.checkCanWait();
     checked(() => check.text("name", name, NAME_BYTES_MAX, 1));
     this.#steps.owner.checkpointGuard()?.noteSignal(name);
     const handles = this.#signals.get(name) ?? [];
-    for (const handle of handles) {
-      const entry = this.#entryOf(handle);
-      if (!entry.lost || entry.read) continue;
-      entry.lost = false;
-      entry.continued = true;
-      return handle;
-    }
+    const [lost] = [...this.#lostSignalWaits]
+      .filter(({ id }) => id.name === name)
+      .sort((a, b) => (a.id.signalNumber ?? 0) - (b.id.signalNumber ?? 0));
+    if (lost && this.#lostSignalWaits.delete(lost)) return handles[(lost.id.signalNumber ?? 0) - 1] as Wait;
+    // A wait that could not be opened leaves its signal to the next one.
+    while (this.#entries.get(handles.at(-1))?.failure) handles.length--;
     const signalNumber = handles.length + 1;
     const handle = this.#create({ name, signalNumber }, () => signalStep(name, signalNumber, options));
     handles.push(handle);
@@ -93,9 +92,10 @@ export class Waits {
     const entries = this.#entriesOf(handles, 1);
     const read = async (needed: Entry[]): Promise<{ name: string; value: unknown }> => {
       for (const entry of entries) {
-        entry.lost = entry !== needed[0];
+        if (entry === needed[0] || entry.read) continue;
+        if (entry.id.signalNumber) this.#lostSignalWaits.add(entry);
         const { name = "", event, eventKey } = this.#record(entry);
-        if (event && entry.lost && !entry.read) this.#lostEventWaits.set(topicOf(event, eventKey), name);
+        if (event) this.#lostEventWaits.set(topicOf(event, eventKey), name);
       }
       const [value] = await this.#read(needed);
       return { name: needed[0]?.id.name ?? "", value };
@@ -103,20 +103,24 @@ export class Waits {
     return new LazyPromise(() => this.#whenCompleted(entries, "one", read));
   };
 
-  #checkCanWait(): void {
-    if (this.#steps.owner.isGrouped())
-      throw notKept(Permanent, "A group handler cannot wait for a step; register the handler with handle()");
-    if (this.#steps.insideFunction)
-      throw notKept(
-        Permanent,
-        "The function of a step cannot wait for another step; move the call out of the function",
-      );
+  #compareArguments(name: string, input: unknown): void {
+    const { journal, owner } = this.#steps;
+    const stored = journal.record({ name })?.argumentsDigest;
+    try {
+      if (!stored || stored === argumentsDigest(input, owner.scope.codec.keyring)) return;
+    } catch {
+      // The stored child was started with arguments that could be serialised.
+    }
+    const message =
+      `Step "${name}" started its child with other arguments than this run passes, and keeps that child. ` +
+      "Name steps after their items instead of their positions, and compute arguments from the results of steps";
+    owner.warnInLog("ChildArgumentsChanged", message);
   }
 
   #named(name: string, type: StepTypeJson, describe: () => NewWait, output?: StandardSchemaV1): Wait {
-    this.#checkCanWait();
-    const { journal } = this.#steps;
-    journal.claim(name, type);
+    this.#steps.checkCanWait();
+    const { journal, driver } = this.#steps;
+    if (!driver.isOver) journal.claim(name, type);
     try {
       return this.#create({ name }, describe, output);
     } catch (error) {
@@ -127,26 +131,34 @@ export class Waits {
 
   /** A replay does not call `describe`, so the arguments of a wait matter only when it opens. */
   #create(id: StepIdJson, describe: () => NewWait, output?: StandardSchemaV1): Wait {
-    const { journal, opener, failures, branches } = this.#steps;
     const entry: Entry = { id, output };
-    const record = journal.record(id);
-    if (!record) journal.replaying = false;
-    // A signal that arrived before its wait is opened too, so that the cluster records when the handler received it.
-    if (!record || (id.signalNumber && !record.openedAt)) {
-      entry.unopened = true;
-      opener.add(entry, checked(describe));
-    }
-    // A branch that continues after the handler has thrown records no step.
-    if (!branches.closed) {
-      if (entry.unopened) failures.noteNewStep();
-      else failures.noteReplayedStep(record?.openedPosition);
-    }
+    if (this.#steps.driver.isOver) this.#steps.driver.late.note();
+    else this.#open(entry, describe);
     const handle = new LazyPromise(async () => (await this.#all([entry]))[0]);
     this.#entries.set(handle, entry);
     return Object.assign(handle, {
       name: id.name ?? "",
       opened: new LazyPromise(async () => void (await this.#opened(entry))),
     });
+  }
+
+  #open(entry: Entry, describe: () => NewWait): void {
+    const { journal, opener, failures, driver, isOrdered } = this.#steps;
+    const { id } = entry;
+    const record = journal.record(id);
+    driver.noteCall(id);
+    if (!record) journal.replaying = false;
+    // A signal that arrived before its wait is opened too, so that the cluster records when the handler received it.
+    if (!record || (id.signalNumber && !record.openedAt)) {
+      const wait = checked(describe);
+      if (isOrdered) wait.step.ordered = true;
+      entry.unopened = true;
+      opener.add(entry, wait);
+    }
+    // A branch that continues after the handler has thrown records no step.
+    if (driver.closed) return;
+    if (entry.unopened) failures.noteNewStep();
+    else failures.noteReplayedStep(record?.openedPosition);
   }
 
   #entryOf(handle: unknown, field = "wait"): Entry {
@@ -166,37 +178,47 @@ export class Waits {
     return this.#steps.journal.record(id) ?? {};
   }
 
-  async #opened(entry: Entry): Promise<StepRecordJson> {
-    await this.#until([entry], "none");
-    return this.#record(entry);
+  #opened(entry: Entry): Promise<StepRecordJson> {
+    return this.#when([entry], "none", () => this.#record(entry));
   }
 
   #all(entries: Entry[]): Promise<unknown[]> {
     return this.#whenCompleted(entries, "all", (needed) => this.#read(needed));
   }
 
-  /** On the caller's turn, calls `read` with all waits once they have completed, or with the one that completed first. */
   #whenCompleted<T>(entries: Entry[], need: "all" | "one", read: (needed: Entry[]) => Promise<T>): Promise<T> {
-    const position = (entry: Entry): number => this.#record(entry).position ?? 0;
-    const ids = entries.map(({ id }) => id);
-    return this.#receivers.during(ids, async () => {
-      await this.#until(entries, need);
-      const completed = entries.filter((entry) => isCompleted(this.#record(entry)));
-      const needed = need === "all" ? entries : completed.toSorted((a, b) => position(a) - position(b)).slice(0, 1);
+    const ids = this.#steps.driver.isOver ? [] : entries.map(({ id }) => id);
+    return this.#receivers.during(ids, () => this.#when(entries, need, read));
+  }
+
+  /** On the caller's turn, calls `read` with the waits that it needs. Throws if any wait could not be opened. */
+  async #when<T>(entries: Entry[], need: Need, read: (needed: Entry[]) => T | Promise<T>): Promise<T> {
+    const { driver, functions, latch } = this.#steps;
+    this.#steps.checkCanWait();
+    for (const entry of entries) entry.observed = true;
+    const isNested = functions.caller !== undefined;
+    const failure = (): Entry["failure"] => entries.find((entry) => entry.failure)?.failure;
+    let needed: Entry[] = [];
+    const position = (): number | undefined => {
+      needed = this.#needed(entries, need);
+      if (isNested || failure()) return undefined;
       const opened = entries.map((entry) => this.#record(entry).openedPosition ?? 0);
-      const ends = needed.map((entry) => (entry.continued ? Infinity : position(entry)));
-      return this.#steps.branches.takeTurn(Math.max(0, ...opened, ...ends), () => read(needed));
+      return Math.max(0, ...opened, ...needed.map((entry) => this.#record(entry).position ?? 0));
+    };
+    const name = entries[0]?.id.name ?? "";
+    return driver.receive({ name, blockedOn: () => this.#blockedOn(entries, need), position }, () => {
+      const failed = failure();
+      if (failed?.error instanceof JobStopped) latch.observe();
+      if (failed) throw failed.error;
+      return read(needed);
     });
   }
 
-  /** Resolves when all waits are open and enough of them have completed. Throws if one could not be opened. */
-  async #until(entries: Entry[], need: Need): Promise<void> {
-    this.#checkCanWait();
-    for (const entry of entries) entry.observed = true;
-    await this.#steps.branches.wait(() => this.#blockedOn(entries, need));
-    const failure = entries.find((entry) => entry.failure)?.failure;
-    if (failure?.error instanceof JobStopped) this.#steps.latch.observe();
-    if (failure) throw failure.error;
+  #needed(entries: Entry[], need: Need): Entry[] {
+    if (need !== "one") return need === "all" ? entries : [];
+    const position = (entry: Entry): number => this.#record(entry).position ?? 0;
+    const completed = entries.filter((entry) => isCompleted(this.#record(entry)));
+    return completed.sort((a, b) => position(a) - position(b)).slice(0, 1);
   }
 
   #blockedOn(entries: Entry[], need: Need): Suspension | undefined {
@@ -213,14 +235,19 @@ export class Waits {
   async #read(entries: Entry[]): Promise<unknown[]> {
     const { journal, owner } = this.#steps;
     const records = entries.map((entry) => this.#record(entry));
-    for (const entry of entries) entry.read = true;
+    for (const entry of entries) {
+      entry.read = true;
+      this.#lostSignalWaits.delete(entry);
+    }
     for (const { event, eventKey, state } of records)
       if (event && state !== "STEP_STATE_TIMED_OUT") this.#lostEventWaits.delete(topicOf(event, eventKey));
     const unread = records.filter((record) => journal.markRead(record));
     for (const record of unread) traceWait(record, owner.job.metadata);
     const [failed, ...others] = records.filter((record) => record.state === "STEP_STATE_FAILED");
     if (failed) this.#steps.throwFailure(failed, others);
-    return Promise.all(entries.map((entry) => this.#value(entry)));
+    const values = await Promise.all(entries.map((entry) => this.#value(entry)));
+    for (const [index, { id }] of entries.entries()) if (id.signalNumber && values[index]) journal.readSignals?.add(id);
+    return values;
   }
 
   async #value(entry: Entry): Promise<unknown> {

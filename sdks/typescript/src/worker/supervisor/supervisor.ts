@@ -172,7 +172,8 @@ export class Supervisor implements Processes {
     }
     if (stuck.size > 0) this.#retire(child, "warn", child.describeStuck());
     const idleMax = child.jobs === 0 ? FIRST_JOB_TIME : IDLE_TIME;
-    if (role !== "shared" && child.ready && unused > idleMax) child.state = "retired";
+    // A suspension becomes final only if its process stays alive.
+    if (role !== "shared" && child.ready && unused > idleMax && child.watched === 0) child.state = "retired";
     if (this.#takesJobs(child) || attempts.size > stuck.size) return;
     if (stuck.size > 0) child.kill();
     else child.dismiss(runtime.pool.stats);

@@ -1,5 +1,5 @@
 import type { LeasedJob } from "../../gen/muster/v1/workers_pb.js";
-import type { StopReason } from "../messages.js";
+import type { Amendment, StopReason } from "../messages.js";
 import type { Notes } from "./notes.js";
 import type { HandlerProcess } from "./process.js";
 import type { Report } from "./report.js";
@@ -25,4 +25,6 @@ export interface Lease {
   stop?: StopReason;
   notes?: Notes;
   report?: Report;
+  /** An amendment that waits for the report's acknowledgement. */
+  amendment?: Amendment;
 }

@@ -13,7 +13,7 @@ import {
   StopAttempt_Reason,
 } from "../../gen/muster/v1/workers_pb.js";
 import { precedes } from "../gate.js";
-import type { Note, Outcome, StopReason, ThreadConfig, WorkerStats } from "../messages.js";
+import type { Amendment, Note, Outcome, StopReason, ThreadConfig, WorkerStats } from "../messages.js";
 import type { Lease } from "./lease.js";
 import { Notes, type WireNote } from "./notes.js";
 import type { HandlerProcess, Processes } from "./process.js";
@@ -21,6 +21,7 @@ import { toReport } from "./report.js";
 import { Resender } from "./resend.js";
 import { Scheduler, type SchedulerOwner } from "./scheduler.js";
 import type { Frame, Session } from "./session.js";
+import { Suspensions } from "./suspensions.js";
 import { type AttemptEffect, type AttemptEvent, attemptTransition, holdsLease, isUnstarted } from "./states.js";
 
 /** A node accepts frames of up to 20 MiB. A larger one would end the session and then be sent again. */
@@ -47,10 +48,12 @@ function timeLimit(timeLeft: Duration | undefined): Pick<Lease, "timeout" | "dea
 
 export class Pool implements SchedulerOwner {
   readonly scheduler: Scheduler;
+  readonly suspensions = new Suspensions();
   readonly stats: WorkerStats = {
     succeeded: 0,
     failed: 0,
     suspended: 0,
+    continued: 0,
     snoozed: 0,
     throttled: 0,
     cancelled: 0,
@@ -125,8 +128,19 @@ export class Pool implements SchedulerOwner {
   end(attempts: [bigint, Outcome][]): void {
     for (const [fence, outcome] of attempts) {
       const lease = this.#attempts.get(fence);
-      if (lease) this.handle(lease, "finish", outcome);
+      if (!lease) continue;
+      const watchFor = outcome.type === "suspended" ? outcome.recheck?.watchFor : undefined;
+      if (watchFor !== undefined && lease.process && !lease.amendment)
+        this.suspensions.watch(lease.job, lease.process, watchFor);
+      this.handle(lease, "finish", outcome);
     }
+  }
+
+  amend(amendment: Amendment): void {
+    const lease = this.#attempts.get(amendment.fence);
+    if (lease) lease.amendment = amendment;
+    this.suspensions.forget(amendment.jobId, amendment.fence);
+    if (!lease) this.suspensions.amend(amendment);
   }
 
   /** Hands back the jobs that a blocked process had not started. */
@@ -147,6 +161,7 @@ export class Pool implements SchedulerOwner {
 
   /** Frees the slots of a process that is gone, and hands back its jobs that have no report. */
   vacate(process: HandlerProcess): void {
+    this.suspensions.forgetProcess(process);
     for (const lease of process.attempts) this.handle(lease, "finish");
   }
 
@@ -195,6 +210,9 @@ export class Pool implements SchedulerOwner {
 
   /** Hands back unstarted jobs, including jobs that arrive from now on. */
   stopAccepting(): void {
+    if (this.#accepting) {
+      for (const process of new Set(this.held().map((lease) => lease.process))) process?.send({ type: "drain" });
+    }
     this.#accepting = false;
     for (const lease of this.#attempts.values()) if (isUnstarted(lease.state)) this.stop(lease, "shutdown");
   }
@@ -251,6 +269,7 @@ export class Pool implements SchedulerOwner {
     if (this.#attempts.has(job.fence) || (earlier && earlier.job.fence >= job.fence)) return;
     // A job has one lease at a time, so the new one proves that the earlier one is over.
     if (earlier) this.lose(earlier);
+    this.suspensions.forget(job.id, job.fence);
     detachBytes(job);
     const { timeout, deadline } = timeLimit(job.timeLeft);
     const startBy = now() + Math.min(timeout, job.heartbeatTimeout ? durationMs(job.heartbeatTimeout) : Infinity) / 2;
@@ -312,6 +331,7 @@ export class Pool implements SchedulerOwner {
     if (!lease?.report || !this.handle(lease, "acknowledge")) return;
     const { outcome } = lease.report;
     const { id, kind } = lease.job;
+    if (lease.amendment) this.suspensions.amend(lease.amendment);
     if (result === ReportAck_Result.LEASE_LOST) {
       this.stats.leasesLost++;
       if (outcome.case !== "preempted")

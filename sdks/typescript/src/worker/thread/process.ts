@@ -43,6 +43,11 @@ export class HandlerProcess {
   silence = 0;
   /** The number of jobs that were sent to the process. */
   jobs = 0;
+  /** The slots that its attempts occupy, and those of other processes when it last received a job. */
+  slots = 0;
+  slotsElsewhere = 0;
+  /** The number of provisional suspensions whose handlers may still be running in the process. */
+  watched = 0;
   readonly #unsent: Start[] = [];
   #ticket = 0;
   #pinged = false;
@@ -72,17 +77,18 @@ export class HandlerProcess {
   /** Queues a job for the next `flush`. */
   dispatch(lease: Lease): void {
     lease.ticket = this.#ticket;
-    this.#unsent.push(toStart(lease.job, lease.deadline, this.#ticket));
+    this.#unsent.push(toStart(lease.job, lease.timeout, lease.deadline, this.#ticket));
     this.#ticket = nextTicket(this.#ticket);
     this.jobs++;
   }
 
   flush(): void {
-    if (this.#unsent.length > 0) this.send({ type: "start", jobs: this.#unsent.splice(0) });
+    if (this.#unsent.length > 0)
+      this.send({ type: "start", jobs: this.#unsent.splice(0), slotsElsewhere: this.slotsElsewhere });
   }
 
   remove(lease: Lease): void {
-    this.attempts.delete(lease);
+    if (this.attempts.delete(lease)) this.slots -= lease.slots;
     if (this.abandoned.delete(lease)) this.stuck.delete(lease);
   }
 

@@ -1,8 +1,8 @@
 import { fromJson, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
-import { durationFromMs } from "@bufbuild/protobuf/wkt";
-import { JobSpecSchema } from "../../gen/muster/v1/jobs_pb.js";
+import { type Duration, durationFromMs } from "@bufbuild/protobuf/wkt";
+import { JobSpecSchema, PayloadSchema } from "../../gen/muster/v1/jobs_pb.js";
 import type { AttemptReportSchema } from "../../gen/muster/v1/workers_pb.js";
-import type { Outcome, StopReason } from "../messages.js";
+import type { Completion, Outcome, StopReason } from "../messages.js";
 
 export interface Report {
   outcome: Exclude<NonNullable<MessageInitShape<typeof AttemptReportSchema>["outcome"]>, { case: undefined }>;
@@ -16,25 +16,50 @@ const ERROR_BYTES = 21 << 10;
 /** The name and number of a step. */
 const STEP_BYTES = 144;
 
-/** A result is always reported as a success. An error after a stop request is reported as that stop. */
+function completion({ children: specs = [], readSignals: signals }: Completion) {
+  const children = specs.map((child) => fromJson(JobSpecSchema, JSON.parse(JSON.stringify(child))));
+  const bytes = children.reduce(
+    (sum, child) => sum + 8 + toBinary(JobSpecSchema, child).length,
+    OVERHEAD + (signals?.length ?? 0) * STEP_BYTES,
+  );
+  return { children, readSignals: signals && { signals }, bytes };
+}
+
+function optionalDuration(milliseconds: number | undefined): Duration | undefined {
+  return milliseconds === undefined ? undefined : durationFromMs(milliseconds);
+}
+
+/** A result or continuation is always reported. An error after a stop request is reported as that stop. */
 export function toReport(outcome: Outcome, stop: StopReason | undefined): Report {
   if (outcome.type === "succeeded") {
-    const children = outcome.children?.map((child) => fromJson(JobSpecSchema, JSON.parse(JSON.stringify(child)))) ?? [];
-    const bytes = children.reduce(
-      (sum, child) => sum + 8 + toBinary(JobSpecSchema, child).length,
-      OVERHEAD + (outcome.result?.length ?? 0),
-    );
-    return { outcome: { case: "succeeded", value: { result: outcome.result, children } }, bytes };
+    const { children, readSignals, bytes } = completion(outcome);
+    const { result } = outcome;
+    return {
+      outcome: { case: "succeeded", value: { result, children, readSignals } },
+      bytes: bytes + (result?.length ?? 0),
+    };
+  }
+  if (outcome.type === "continued") {
+    const { children, readSignals, bytes } = completion(outcome);
+    const payload = fromJson(PayloadSchema, JSON.parse(JSON.stringify(outcome.payload)));
+    return {
+      outcome: { case: "continued", value: { payload, schemaVersion: outcome.schemaVersion, children, readSignals } },
+      bytes: bytes + payload.data.length,
+    };
   }
   if (stop === "cancel") return { outcome: { case: "cancelled", value: {} }, bytes: OVERHEAD };
   if (outcome.type === "suspended") {
-    const { steps, count } = outcome;
-    return { outcome: { case: "suspended", value: { steps, count } }, bytes: OVERHEAD + steps.length * STEP_BYTES };
+    const { steps, count, recheck } = outcome;
+    const [linger, recheckAfter] = [recheck?.linger || undefined, recheck?.after].map(optionalDuration);
+    return {
+      outcome: { case: "suspended", value: { steps, count, linger, recheckAfter } },
+      bytes: OVERHEAD + steps.length * STEP_BYTES,
+    };
   }
   if (stop !== undefined || outcome.type === "unstarted")
     return { outcome: { case: "preempted", value: {} }, bytes: OVERHEAD };
   const { error } = outcome;
-  const after = outcome.after === undefined ? undefined : durationFromMs(outcome.after);
+  const after = optionalDuration(outcome.after);
   switch (outcome.type) {
     case "failed":
       return {

@@ -79,6 +79,9 @@ export class Runtime implements SessionOwner {
     switch (message.type) {
       case "note":
         return this.pool.note(message.fence, message.note);
+      case "amend":
+        this.pool.amend(message.amendment);
+        break;
       case "ended":
         this.pool.end(message.attempts);
         break;
@@ -170,7 +173,10 @@ export class Runtime implements SessionOwner {
   nextFrame(session: Session, heartbeatDue: boolean): Frame | undefined {
     const reporter = this.#preferred;
     if (session === reporter && session !== this.#reporter) this.#perform(session, "resend");
-    if (session === reporter) this.pool.resender.startCalls(session);
+    if (session === reporter) {
+      this.pool.resender.startCalls(session);
+      this.pool.suspensions.startCall(session);
+    }
     const { reports, notes } = session === reporter ? this.pool.take() : { reports: [], notes: [] };
     const retiring = session.state === "retiring";
     const quiet = retiring || this.#drained || this.#phase !== "working";
@@ -283,6 +289,7 @@ export class Runtime implements SessionOwner {
     this.processes.tick(Math.min(time - this.#tickedAt, TICK_GAP_MAX));
     this.#tickedAt = time;
     this.pool.scheduler.tick();
+    this.pool.suspensions.tick();
     const blocked = this.processes.shared?.blocked ?? false;
     if (blocked && !this.#wasBlocked)
       this.log("warn", "The event loop is blocked; no jobs are taken until it responds");

@@ -142,6 +142,8 @@ export class Scheduler {
     this.#placed.set(job.id, lease);
     this.#placedSlots += slots;
     process.attempts.add(lease);
+    process.slots += slots;
+    process.slotsElsewhere = this.#placedSlots - process.slots;
     if (job.suspect || process !== this.processes.shared) this.#starting.add(lease);
     else this.owner.handle(lease, "start");
   }

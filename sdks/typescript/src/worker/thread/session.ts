@@ -12,7 +12,7 @@ import {
 } from "../../gen/muster/v1/workers_pb.js";
 import { Failure } from "../../net/failure.js";
 import { headers } from "../../net/settings.js";
-import type { ThreadConfig } from "../messages.js";
+import type { Amendment, ThreadConfig } from "../messages.js";
 import { Connection, MESSAGE_BYTES_MAX, RESPONSE_TIME } from "./connection.js";
 import type { WireNote } from "./notes.js";
 import type { Resume } from "./resumption.js";
@@ -136,6 +136,20 @@ export class Session {
     }
   }
 
+  /** Returns false if the call should be retried. */
+  async amendSuspensions(tenant: string, batch: readonly Amendment[]): Promise<boolean> {
+    const amendments = batch.map(({ jobId, fence, isFinal, linger, busy }) => {
+      return { jobId, fence, isFinal, linger: linger === undefined ? undefined : durationFromMs(linger), busy };
+    });
+    try {
+      const options = { headers: headers(this.config.settings, tenant), timeoutMs: RESPONSE_TIME };
+      await createClient(WorkerService, this.#connection.transport).amendSuspensions({ amendments }, options);
+      return true;
+    } catch (error) {
+      return this.#connection.failure(error).verdict === "rejected";
+    }
+  }
+
   /** Closes the connection without notifying the owner. */
   abort(): void {
     this.wake();
@@ -216,6 +230,7 @@ export class Session {
       sessionTtl: durationFromMs(sessionTtl),
       messageBytesMax: MESSAGE_BYTES_MAX,
       confirmsStarts: true,
+      reportsSignals: true,
       reconnectGrace: reconnectGrace > 0 ? durationFromMs(reconnectGrace) : undefined,
       resume,
     };

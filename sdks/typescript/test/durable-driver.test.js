@@ -1,0 +1,228 @@
+// The driver's decisions, step retries, failure hooks and continuations, without a server.
+
+import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { defineJob, Permanent, Retry, StepFailed, StepTimedOut } from "muster-jobs";
+import { testJob, TestMuster } from "muster-jobs/testing";
+import { z } from "zod";
+import { decide } from "../dist/worker/steps/decision.js";
+import { argumentsDigest } from "../dist/worker/steps/digest.js";
+import { delayAfter, tryName } from "../dist/worker/steps/retries.js";
+import { path } from "./support.js";
+
+const parent = defineJob("parent");
+const child = defineJob("child");
+const run = (handler, options) => testJob(parent, (_, job) => handler(job), {}, options);
+const nothing = () => {};
+
+async function turns(count) {
+  for (let turn = 0; turn < count; turn++) await setImmediate();
+}
+
+test("the decision matches the shared table for all inputs", () => {
+  const { inputs, cases } = JSON.parse(readFileSync(path("../../conformance/driver-decisions.json"), "utf8"));
+  const names = Object.keys(inputs);
+  const camelCase = (name) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
+  for (let bits = 0; bits < 2 ** names.length; bits++) {
+    const values = Object.fromEntries(names.map((name, index) => [name, Boolean((bits >> index) & 1)]));
+    const { decision } = cases.find(({ when }) => Object.entries(when).every(([name, is]) => values[name] === is));
+    const situation = Object.fromEntries(names.map((name) => [camelCase(name), values[name]]));
+    assert.equal(decide(situation), decision, JSON.stringify(values));
+  }
+});
+
+test("a list that is built in completion order is the same in every replay", async () => {
+  const paid = [];
+  await run(async (job) => {
+    const people = [];
+    const lookUp = async (name, delay) => people.push(await job.step(name, () => turns(delay).then(() => name)));
+    await Promise.all([lookUp("ada", 20), lookUp("bob", 10), lookUp("eve", 0)]);
+    for (const [index, person] of people.entries()) {
+      await job.step(`pay-${index}`, () => paid.push(person));
+      await job.sleepFor(`rest-${index}`, "1h");
+    }
+  });
+  assert.deepEqual(paid, ["eve", "bob", "ada"]);
+});
+
+test("a replay waits for a branch that is slow to call an earlier step", async () => {
+  let runs = 0;
+  const { result } = await run(async (job) => {
+    const delay = runs++ * 20;
+    const winner = await Promise.race([
+      turns(delay).then(() => job.step("first", () => "first")),
+      job.step("second", () => turns(10).then(() => "second")),
+    ]);
+    await job.sleepFor("rest", "1h");
+    return winner;
+  });
+  assert.equal(result, "first");
+});
+
+test("a replay warns about another order and other arguments, although it drops its other log lines", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", nothing);
+  let runs = 0;
+  const handler = async (job) => {
+    job.log("started");
+    for (const name of runs++ === 0 ? ["a", "b"] : ["b", "a"]) await job.step(name, nothing);
+    await job.call("same", child, runs === 1 ? { x: 1, y: 2 } : { y: 2, x: 1 });
+    await job.call("changed", child, runs);
+  };
+  const { logs } = await run(handler, { childResults: { same: 1, changed: 2 }, enqueue: { timeout: 400 } });
+  assert.deepEqual(
+    [...new Set(logs.map((line) => line.split(" ", 3).join(" ")))],
+    ["started", 'ReplayOrderChanged: Step "a"', 'ChildArgumentsChanged: Step "changed"'],
+  );
+  assert.equal(warn.mock.callCount(), logs.length - 1);
+  const hash = createHash("sha256").update('{"10":[null],"9":"é"}').digest();
+  assert.equal(argumentsDigest({ 9: "é", 10: [null] }), String(hash.readBigUInt64BE()));
+});
+
+test("a late call is rejected once, so that a retry loop cannot spin", async (t) => {
+  t.mock.method(process, "emitWarning", nothing);
+  const errors = [];
+  let runs = 0;
+  const retry = async (job) => {
+    await turns(10);
+    for (;;) await job.step("late", assert.fail).catch((error) => errors.push(error.name));
+  };
+  await run((job) => {
+    if (runs++ === 0) void retry(job);
+    return job.sleepFor("rest", "1h");
+  });
+  await turns(30);
+  assert.deepEqual(errors, ["Suspended"]);
+});
+
+test("a step is tried again after a suspension, and its last error is recorded", async (t) => {
+  const flaky = t.mock.fn(() => (flaky.mock.callCount() < 2 ? Promise.reject(new Error("busy")) : "paid"));
+  const paid = await run((job) => job.step("pay", flaky, { attempts: 5 }));
+  assert.deepEqual([paid.result, paid.steps, paid.suspensions], ["paid", { pay: "paid" }, 2]);
+  for (const [thrown, tries] of [
+    [new RangeError("declined"), 3],
+    [new Permanent("declined"), 1],
+  ]) {
+    const broken = t.mock.fn(() => Promise.reject(thrown));
+    // The job finishes its steps even if the handler does not await them.
+    const { outcome, error } = await run((job) => void job.step("pay", broken, { attempts: 3 }));
+    assert.ok(error instanceof StepFailed);
+    assert.deepEqual([outcome, error.error.message, broken.mock.callCount()], ["permanent", "declined", tries]);
+  }
+});
+
+test("Retry sets the delay of a step with attempts, and is recorded without them", async () => {
+  for (const [after, expected] of [
+    ["2h", "limit"],
+    ["30m", "paid"],
+  ]) {
+    let tries = 0;
+    const pay = () => (tries++ === 0 ? Promise.reject(new Retry("later", { after })) : "paid");
+    const { result } = await run((job) =>
+      Promise.race([job.step("pay", pay, { attempts: 2 }), job.sleepFor("limit", "1h").then(() => "limit")]),
+    );
+    assert.equal(result, expected);
+  }
+  const { error } = await run((job) => job.step("pay", () => Promise.reject(new Retry("no")), { recordErrors: true }));
+  assert.equal(error.error.class, "Retry");
+});
+
+test("tries have the names and delays that all SDKs use", () => {
+  const id = "01900000-0000-7000-8000-00001234abcd";
+  const long = `a${"é".repeat(60)}`;
+  const hash = createHash("sha256").update(long).digest("hex").slice(0, 8);
+  assert.equal(tryName("pay", 2, id), "pay~2~1234abcd");
+  assert.equal(tryName(long, 99, id), `a${"é".repeat(43)}${hash}~99~1234abcd`);
+  const delays = (backoff) => [1, 2, 3].map((failures) => delayAfter(backoff, failures));
+  assert.deepEqual(delays({ type: "exponential", base: 100, cap: 300, jitterPercent: 0 }), [100, 200, 300]);
+  assert.deepEqual(delays({ type: "linear" }), [2000, 4000, 6000]);
+  assert.deepEqual(delays({ type: "list", delays: [5, "1s"] }), [5, 1000, 1000]);
+});
+
+test("a timeout aborts the step's signal, and fails the try once the function has returned", async () => {
+  const single = await run((job) => job.step("slow", () => once(job.signal, "abort"), { timeout: 1 }));
+  assert.ok(single.outcome === "failed" && single.error instanceof StepTimedOut);
+  const events = [];
+  const slow = async (signal) => {
+    events.push("start");
+    await once(signal, "abort").then(() => turns(5));
+    events.push("end");
+  };
+  const { error } = await run((job) => job.step("slow", slow, { timeout: 1, attempts: 2 }));
+  assert.deepEqual([error.error.class, events], ["StepTimedOut", ["start", "end", "start", "end"]]);
+});
+
+test("invalid step options fail the job with the option, the value and the limit", async () => {
+  for (const [handler, message] of [
+    [(job) => job.step("a", nothing, { attempts: 101 }), /^attempts: .*from 1 to 100, got 101/],
+    [(job) => job.step("a", nothing, { timeout: 0 }), /^timeout: .*from 1ms to 24d, got 0/],
+    [(job) => job.step("a", nothing, { backoff: { type: "fixed", delay: 1 } }), /^backoff: requires attempts/],
+    [(job) => job.step("a", () => job.step("b", nothing, { attempts: 2 })), /cannot wait/],
+    [(job) => job.step("a", () => job.continueWith(1)), /^continueWith cannot be called/],
+  ]) {
+    const { outcome, error } = await run(handler);
+    assert.equal(outcome, "permanent");
+    assert.match(error.message, message);
+  }
+});
+
+test("a failure hook receives the job's input, error and steps", async () => {
+  const undo = defineJob("undo");
+  const order = defineJob("order", { onFailure: undo });
+  const describe = (input, { failedJob }) => [
+    input,
+    failedJob.state,
+    failedJob.error.message,
+    failedJob.steps.pay.value,
+  ];
+  const muster = new TestMuster();
+  const worker = muster
+    .worker()
+    .handle(undo, describe)
+    .handle(order, async (_, job) => {
+      assert.equal(job.failedJob, undefined);
+      await job.step("pay", () => "charge-1");
+      throw new Permanent("sold out");
+    });
+  await muster.enqueue(order, 17);
+  const expected = [17, "dead", "sold out", "charge-1"];
+  assert.deepEqual((await muster.drain(worker))[1].result, expected);
+  const failedJob = { error: "sold out", steps: { pay: "charge-1" } };
+  assert.deepEqual((await testJob(undo, describe, 17, { failedJob })).result, expected);
+  await assert.rejects(muster.enqueue(undo, 1, { onFailure: order.with(1) }), { field: "onFailure" });
+});
+
+test("a continuation keeps unread signals and follow-up jobs, and cannot be swallowed", async (t) => {
+  const counter = defineJob("counter", { input: z.number() });
+  const effect = t.mock.fn(() => turns(5));
+  const handler = async (total, job) => {
+    if (job.generation === 2) return total;
+    const { payload } = await job.receive("add");
+    job.onSuccess(child, payload);
+    void job.step("unawaited", effect);
+    await job.continueWith(total + payload).catch(nothing);
+    return "swallowed";
+  };
+  const done = await testJob(counter, handler, 0, { signals: { add: [1, 2, 4] } });
+  assert.deepEqual(
+    [done.result, done.continuations, done.children.length, effect.mock.callCount(), done.unreadSignals],
+    [3, [1, 3], 2, 2, [{ name: "add", payload: 4 }]],
+  );
+  const invalid = await testJob(counter, (_, job) => job.continueWith("text"), 0);
+  assert.deepEqual([invalid.outcome, invalid.error.name], ["permanent", "Encode"]);
+});
+
+test("TestMuster passes the unread signals of signalWithStart to a successor", async () => {
+  const muster = new TestMuster();
+  const worker = muster.worker().handle(parent, async (_, job) => (await job.receive("item")).payload);
+  const send = (item) => muster.signalWithStart(parent.with({}, { unique: { key: "cart" } }), "item", item);
+  assert.deepEqual([(await send("a")).started, (await send("b")).started], [true, false]);
+  assert.deepEqual(
+    (await muster.drain(worker)).map(({ result }) => result),
+    ["a", "b"],
+  );
+  await assert.rejects(muster.signalWithStart(parent.with({}), "item"), { field: "unique" });
+});
