@@ -57,7 +57,7 @@ def test_last_try_raises_step_failed(app, error, steps):
     assert attempt._report.failed.failed_steps == ["pay"]
 
 
-def test_long_name_leaves_room_for_the_suffix():
+def test_long_name_is_shortened_for_the_suffix():
     name = "a" + "é" * 60
     digest = hashlib.sha256(name.encode()).hexdigest()[:8]
     assert try_name(name, 99, "0000-12345678") == f"a{'é' * 43}{digest}~99~12345678"
@@ -114,7 +114,7 @@ def booking(app):
     """A job that fails after its first step, and the calls of its hook."""
     calls = []
 
-    @app.job("undo")
+    @app.job("undo", max_attempts=1)
     def undo(city: str) -> None:
         failed = muster.current().failed_job
         states = {name: step.state for name, step in failed.steps.items()}
@@ -178,6 +178,8 @@ def test_hook_is_not_sent_to_a_cluster_that_would_ignore_it(app, booking, monkey
         lambda: app.enqueue_many([job]),
         lambda: app.run_workflow(flow),
         lambda: app.set_schedule("daily", job, every="1d"),
+        lambda: app.open_batch(on_success=job),
+        lambda: app.set_event_rule("booked", event="asked", kind="book", on_failure=muster.NewJob("undo")),
     ):
         with pytest.raises(muster.NotDone, match="muster cluster upgrade"):
             send()
@@ -253,6 +255,15 @@ def test_signal_that_lost_a_race_is_unread(app):
 
     report = run_once(app, lambda job: job.race(map(job.listen, "ab")).name, signal("a", 2), signal("b", 1))
     assert [read.name for read in report.succeeded.read_signals.signals] == ["b"]
+
+
+def test_progress_does_not_move_backwards_in_a_replay(app):
+    def handler(job):
+        for number in range(3):
+            job.progress(number)
+            job.sleep_for(f"rest-{number}", 1)
+
+    assert [progress.done for progress in run(app, handler).progress] == [0, 0, 1, 1, 2, 2]
 
 
 def test_report_without_signals_lists_none(app):

@@ -211,9 +211,10 @@ class Client:
         for field, job in (("on_success", on_success), ("on_complete", on_complete), ("on_failure", on_failure)):
             if job is not None:
                 spec = self._connection.prepare(job, request.id)
-                forbid(field, spec, "id", "key", "run_at", "on_cancel", "on_failure", "unique", "batch", "wait_for")
+                forbid(field, spec, "id", "key", "run_at", "on_cancel", "unique", "batch", "wait_for")
                 callbacks.append(getattr(request, field))
                 callbacks[-1].CopyFrom(spec)
+        yield from self._connection.check_hooks(callbacks)
         with _tracing.send(callbacks):
             response = yield from self._connection.call(request, batches_pb2.OpenBatchResponse)
         return BatchHandle(self._connection, response.id)
@@ -248,13 +249,19 @@ class Client:
         self, name: str, *, event: str, kind: str, filter: Mapping[str, str] | None = None, **options: Unpack[Options]
     ) -> Op[None]:
         """Creates or replaces a rule that enqueues a job of `kind` with the payload of each matching event."""
-        forbidden = ("id", "key", "run_at", "on_cancel", "on_failure", "batch", "wait_for", "compress")
+        forbidden = ("id", "key", "run_at", "on_cancel", "batch", "wait_for", "compress")
         rule = events_pb2.EventRule(
             name=check.name("name", name),
             event=check.name("event", event),
             filter=check.pairs("filter", filter or {}),
             job=forbid("options", build_spec(kind, options), *forbidden),
         )
+        if (hook := options.get("on_failure")) is not None:
+            # The rule has no arguments that a definition could receive.
+            if not isinstance(hook, NewJob):
+                raise check.invalid("on_failure", hook, "a NewJob")
+            rule.job.on_failure.CopyFrom(self._connection.prepare(hook, name, rule.job.tenant))
+            yield from self._connection.check_hooks((rule.job,))
         yield from self._connection.call(events_pb2.SetEventRuleRequest(rule=rule), events_pb2.SetEventRuleResponse)
 
     def _delete_event_rule(self, name: str) -> Op[None]:

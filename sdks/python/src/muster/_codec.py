@@ -13,6 +13,9 @@ from ._keyring import Keyring
 from ._proto import jobs_pb2 as pb
 from ._values import truncate, truncate_middle
 
+#: The metadata entry with the name of the event for which a rule created the job.
+EVENT_KEY = "muster-event"
+
 _PAYLOAD = "application/vnd.muster.encrypted;key="
 _RESULT = b"\0encrypted;key="
 _TEXT = "encrypted;key="
@@ -52,10 +55,10 @@ class Codec:
     def _decrypt_payload(self, payload: pb.Payload, metadata: Mapping[str, str] | None) -> tuple[bytes, str]:
         if not payload.content_type.startswith(_PAYLOAD):
             return payload.data, payload.content_type
-        if metadata and "muster-event" in metadata:
+        if metadata and EVENT_KEY in metadata:
             # A job that a rule created has the event's payload, unless a redrive replaced it.
             with contextlib.suppress(DecryptionError):
-                return self.for_event(metadata["muster-event"])._decrypt_payload(payload, None)
+                return self.for_event(metadata[EVENT_KEY])._decrypt_payload(payload, None)
         plain = self._decrypt("payload", payload.content_type.removeprefix(_PAYLOAD), payload.data)
         start = 1 + int.from_bytes(plain[:1], "little")
         if start > len(plain):

@@ -301,7 +301,8 @@ class Context(Waits):
     def progress(self, done: float, total: float = 0, *, unit: str = "", message: str = "") -> None:
         """Reports progress without blocking. The cluster receives the latest value about once per second.
 
-        The cluster stores whole numbers, so fractions are rounded down.
+        The cluster stores whole numbers, so fractions are rounded down. A resumed handler's progress is held back
+        until it reaches the point at which it was suspended.
         """
         progress = jobs_pb2.Progress(
             done=_count("done", done),
@@ -310,6 +311,12 @@ class Context(Waits):
             # The encrypted form must fit into the 512 bytes that the cluster stores.
             message=self._codec.encrypt_text(check.truncate(message, 256)),
         )
+        if self._job.timeline and self._steps.is_replaying:
+            self._steps.replayed_progress = progress
+            return self.heartbeat()
+        self._report_progress(progress)
+
+    def _report_progress(self, progress: jobs_pb2.Progress) -> None:
         self._sink.record(self, lambda notes: setattr(notes, "progress", progress))
 
     def log(self, text: str) -> None:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from . import _unset
 from . import _values as check
+from ._codec import EVENT_KEY
 from ._errors import InvalidArgument
 from ._options import NewJob
 from ._proto import jobs_pb2
@@ -39,4 +40,7 @@ def continuation(context: Context, args: tuple[Any, ...], kwargs: dict[str, Any]
     continued = pb.Continued(payload=spec.payload, schema_version=job._spec.schema_version)
     if _unset.KEY in spec.metadata or _unset.KEY in context._job.metadata:
         continued.metadata[_unset.KEY] = spec.metadata.get(_unset.KEY, "")
+    # Workers decrypt the payload of a job with this entry as an event.
+    if context._connection.config.keyring and EVENT_KEY in context._job.metadata:
+        continued.metadata[EVENT_KEY] = ""
     return continued

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 # Release 0.3 ignores the error of a step and would store a success. It rejects this result, which 0.4 ignores.
 _REJECTED_RESULT_BYTES = (64 << 10) + 1
 _DEFAULT_BACKOFF = Backoff.exponential(1, 60)
-# A longer name leaves no room for the suffix of a try.
+# A longer name would exceed the limit together with the suffix of a try.
 _NAME_BYTES_MAX, _NAME_PREFIX_BYTES = 96, 88
 
 

@@ -48,6 +48,8 @@ class Steps:
         self._opener = Opener()
         #: Whether the handler is repeating code that it ran before its last suspension.
         self.is_replaying = any(record.awaited for record in job.timeline)
+        #: The latest progress of the replay. Reporting it earlier would move the job's progress backwards.
+        self.replayed_progress: pb.Progress | None = None
         #: Set by `continue_with`. Nothing that the handler does afterwards can change it.
         self.continuation: workers_pb2.Continued | None = None
         self._used: dict[str, object] = {}
@@ -85,7 +87,8 @@ class Steps:
                 self.warn("ReplayOrderChanged", f"step {name!r} {problem}")
             if self._uncompensated and key not in self._opened:
                 self._note_compensation(record.opened_position if record and not self._is_early_signal(key) else None)
-            self.is_replaying &= record is not None
+            if record is None:
+                self._end_replay()
             yield record is None
         except BaseException as error:
             self.latch.interrupt(key)
@@ -97,6 +100,12 @@ class Steps:
             raise
         self.latch.complete(key)
         self.errors.discard(name)
+
+    def _end_replay(self) -> None:
+        if self.is_replaying:
+            self.is_replaying = False
+            if self.replayed_progress:
+                self._context._report_progress(self.replayed_progress)
 
     def is_ordered(self) -> Op[bool]:
         """Returns whether later runs can expect the current call. A checkpoint may make them skip it."""
@@ -110,6 +119,7 @@ class Steps:
 
     def finish(self) -> Op[None]:
         """After the handler has returned, waits for its unawaited steps. Raises if the attempt must not succeed."""
+        self._end_replay()
         yield from self.driver.exit(has_failed=False)
         self.latch.raise_if_set()
         self.errors.raise_unobserved()
@@ -232,7 +242,7 @@ class Steps:
         try:
             if len(pending := self.ledger.pending(keys)) > len(keys) - count:
                 self._check_can_wait(pending[0][0])
-                self.is_replaying = False
+                self._end_replay()
             with self.signals.using(keys):
                 yield from self.driver.wait(keys, count)
         except BaseException:
@@ -255,7 +265,8 @@ class Steps:
         """Records that the handler receives the outcomes of these completed waits, and raises the first failure."""
         records = [self.records[key] for key in keys]
         for key, record in zip(keys, records, strict=True):
-            self.is_replaying &= not record.awaited
+            if record.awaited:
+                self._end_replay()
             if key not in self._read and key not in self._traced:
                 _tracing.wait(record)
             self._read.add(key)
