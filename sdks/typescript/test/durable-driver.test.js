@@ -82,6 +82,19 @@ test("a replay warns about another order and other arguments, although it drops 
   assert.equal(argumentsDigest({ 9: "é", 10: [null] }), String(hash.readBigUInt64BE()));
 });
 
+test("progress does not move backwards in a replay", async () => {
+  const { progress } = await run(async (job) => {
+    for (const done of [1, 2, 3]) {
+      job.progress(done);
+      await job.sleepFor(`rest-${done}`, "1h");
+    }
+  });
+  assert.deepEqual(
+    progress.map(({ done }) => done),
+    [1, 1, 2, 2, 3, 3],
+  );
+});
+
 test("a late call is rejected once, so that a retry loop cannot spin", async (t) => {
   t.mock.method(process, "emitWarning", nothing);
   const errors = [];

@@ -129,24 +129,21 @@ describe("durable functions", { concurrency: 4 }, () => {
 
   test("a lingering run receives its signal without a suspension, and suspends at a shutdown", async (t) => {
     const patient = defineJob("lingering");
-    const reached = [];
-    const handlers = worker({ drainTimeout: "90s" }).handle(patient, async (_, job) => {
-      // The step follows a quiet period, which gives the job a linger time.
-      await Promise.all([
-        job.receive("first"),
-        setTimeout(1500).then(() => job.step("late", () => reached.push("late"))),
-      ]);
-      reached.push("first");
+    const handlers = worker({ drainTimeout: "1h" }).handle(patient, async (_, job) => {
+      await job.receive("first");
       await job.receive("never");
     });
     void run(t, handlers);
     const job = await muster.enqueue(patient, {});
-    await until("the late step runs", () => reached.includes("late"));
+    const [{ fence }] = (await suspendedOn(job, "first")).history;
+    const amendments = [{ jobId: job.id, fence: String(fence), linger: "3600s" }];
+    await cluster.call("WorkerService/AmendSuspensions", { amendments });
+    await until("the job runs again", async () => (await job.get()).state === "running");
     await job.signal("first");
-    await until("the signal arrives", () => reached.includes("first"));
+    await until("the next wait opens", async () => (await job.get()).timeline.length === 2);
     await handlers.stop();
-    const { error, history } = await job.get();
-    assert.deepEqual([error, history[0].suspended], [undefined, true]);
+    assert.equal((await job.get()).suspensions, 2);
+    await until("the job is rechecked", async () => (await job.get()).state === "available");
   });
 
   test("a signal that arrives during the last step is retained, or goes to a successor", async (t) => {
@@ -398,7 +395,8 @@ describe("durable functions", { concurrency: 4 }, () => {
     ];
     void run(
       t,
-      worker()
+      // With a second slot, the parent could wait for its child without a suspension.
+      worker({ concurrency: 1 })
         .handle(child, () => {})
         .handle(parent, async (_, job) => {
           await job.sleepFor("nap", 50);

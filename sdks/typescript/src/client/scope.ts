@@ -21,7 +21,7 @@ const UNSUPPORTED = {
   "a child job": ["id", "key", "tenant"],
   "a workflow": ["id", "key", "unique", "tenant"],
   "a schedule": ["id", "key", "runAt", "tenant"],
-  "a batch callback": ["id", "key", "runAt", "onCancel", "onFailure", "unique", "batch", "waitFor", "tenant"],
+  "a batch callback": ["id", "key", "runAt", "onCancel", "unique", "batch", "waitFor", "tenant"],
   "an onCancel job": ["id", "key", "runAt", "onCancel", "onFailure", "tenant"],
   "an onFailure job": ["id", "key", "runAt", "onCancel", "onFailure", "tenant"],
   signalWithStart: ["id", "key", "batch", "tenant"],

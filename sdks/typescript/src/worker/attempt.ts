@@ -148,6 +148,10 @@ export class Attempt<State> implements JobContext<State> {
     return this.#controller.signal;
   }
 
+  get #isReplaying(): boolean {
+    return this.#job.timeline !== undefined && this.#useSteps().journal.replaying;
+  }
+
   get #isInStep(): boolean {
     return this.#steps?.functions.caller !== undefined;
   }
@@ -193,7 +197,7 @@ export class Attempt<State> implements JobContext<State> {
     const count = (field: string, value: number): number =>
       check.integer(field, typeof value === "number" ? Math.floor(value) : value, 0, Number.MAX_SAFE_INTEGER);
     const { unit = "", message = "" } = check.options("options", options, ["unit", "message"]);
-    this.#note({
+    const note = {
       progress: {
         done: count("done", done),
         total: count("total", total),
@@ -204,12 +208,16 @@ export class Attempt<State> implements JobContext<State> {
           ENCRYPTED_PROGRESS_BYTES_MAX,
         ),
       },
-    });
+    };
+    if (!this.#isReplaying) return this.#note(note);
+    // The job still shows the progress of the earlier run, which must not move backwards.
+    this.#useSteps().journal.afterReplay = () => this.#note(note);
+    this.heartbeat();
   };
 
   readonly log = (...values: unknown[]): void => {
     // An earlier run of the handler has logged these lines.
-    if (this.#job.timeline && this.#useSteps().journal.replaying) return this.heartbeat();
+    if (this.#isReplaying) return this.heartbeat();
     this.#log(values);
   };
 

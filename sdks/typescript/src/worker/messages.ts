@@ -113,10 +113,16 @@ export interface Completion {
   readSignals?: StepIdJson[];
 }
 
+export interface NextGeneration {
+  payload: PayloadJson;
+  schemaVersion: number;
+  metadata: Record<string, string>;
+}
+
 /** How an attempt ended. Its data is already encrypted, and times are in milliseconds. */
 export type Outcome =
   | ({ type: "succeeded"; result?: Uint8Array } & Completion)
-  | ({ type: "continued"; payload: PayloadJson; schemaVersion: number } & Completion)
+  | ({ type: "continued" } & NextGeneration & Completion)
   | { type: "failed"; error: JobFailure; permanent: boolean; after?: number; crashed?: boolean; failedSteps?: string[] }
   | ({ type: "suspended"; recheck?: Recheck } & Suspension)
   | { type: "snoozed"; error: JobFailure; after: number }

@@ -40,6 +40,8 @@ export class Journal {
   readonly lastOpenedEarlier: number;
   /** Whether a resumed handler is still repeating the code that it ran before it was suspended. */
   replaying: boolean;
+  /** Called when the replay ends. */
+  afterReplay: (() => void) | undefined;
 
   constructor({ steps, timeline = [] }: Pick<StartedJob, "steps" | "timeline">) {
     this.replaying = timeline.some((record) => record.awaited);
@@ -90,10 +92,16 @@ export class Journal {
     return record?.ordered && isCompleted(record) ? deliveryPosition(record) : Infinity;
   }
 
+  endReplay(): void {
+    if (!this.replaying) return;
+    this.replaying = false;
+    this.afterReplay?.();
+  }
+
   /** Notes that the handler has read a completed record. Returns true if it has not done so before. */
   markRead(record: StepRecordJson): boolean {
     const isFirst = this.#unread.delete(record);
-    if (isFirst) this.replaying = false;
+    if (isFirst) this.endReplay();
     return isFirst;
   }
 

@@ -72,7 +72,7 @@ export class StepRunner {
       const failedName = number < attempts ? tryName(this.name, number, owner.job.id) : undefined;
       let delay: number | undefined;
       if (failedName === undefined || !journal.record({ name: failedName })) {
-        journal.replaying = false;
+        journal.endReplay();
         // The function may cause the event that an earlier wait expects.
         if (opener.busy) await opener.busy;
         opener.reportUnobserved();

@@ -51,10 +51,10 @@ export class Steps implements RunnerContext {
     this.opener = new Opener(owner, this.journal, this.driver, this.latch);
   }
 
-  /** A later run may skip a step that is nested, follows `resume` or cleans up after a stop. */
+  /** A later run may skip a step that is nested or follows `resume`. */
   get isOrdered(): boolean {
     const { owner } = this;
-    return hasLevel6(owner.job) && !this.functions.caller && !owner.checkpointGuard() && !owner.stop();
+    return hasLevel6(owner.job) && !this.functions.caller && !owner.checkpointGuard();
   }
 
   /** Throws unless the job can be suspended. `isNested`: the caller is the function of a step. */

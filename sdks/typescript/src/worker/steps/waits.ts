@@ -147,7 +147,7 @@ export class Waits {
     const { id } = entry;
     const record = journal.record(id);
     driver.noteCall(id);
-    if (!record) journal.replaying = false;
+    if (!record) journal.endReplay();
     // A signal that arrived before its wait is opened too, so that the cluster records when the handler received it.
     if (!record || (id.signalNumber && !record.openedAt)) {
       const wait = checked(describe);

@@ -41,9 +41,10 @@ export function toReport(outcome: Outcome, stop: StopReason | undefined): Report
   }
   if (outcome.type === "continued") {
     const { children, readSignals, bytes } = completion(outcome);
+    const { schemaVersion, metadata } = outcome;
     const payload = fromJson(PayloadSchema, JSON.parse(JSON.stringify(outcome.payload)));
     return {
-      outcome: { case: "continued", value: { payload, schemaVersion: outcome.schemaVersion, children, readSignals } },
+      outcome: { case: "continued", value: { payload, schemaVersion, metadata, children, readSignals } },
       bytes: bytes + payload.data.length,
     };
   }
