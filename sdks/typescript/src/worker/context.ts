@@ -78,14 +78,14 @@ export interface JobContext<State = undefined> extends DurableCalls {
    * The result passes through JSON, also on the first run, so a `Date` is returned as a string.
    */
   readonly step: {
-    <T>(name: IfJsonChanges<T, string>, run: () => T | Promise<T>, options?: StepOptions): Promise<Jsonified<T>>;
-    <T>(name: string, run: () => T | Promise<T>, options?: StepOptions): Promise<T>;
     <T>(
       name: IfJsonChanges<T, string>,
       run: (signal: AbortSignal) => T | Promise<T>,
       options: TimedStepOptions,
     ): Promise<Jsonified<T>>;
     <T>(name: string, run: (signal: AbortSignal) => T | Promise<T>, options: TimedStepOptions): Promise<T>;
+    <T>(name: IfJsonChanges<T, string>, run: () => T | Promise<T>, options?: StepOptions): Promise<Jsonified<T>>;
+    <T>(name: string, run: () => T | Promise<T>, options?: StepOptions): Promise<T>;
   };
   /**
    * Ends the run as a success does, and starts the job again with this input, its unread signals and no steps.
