@@ -7,6 +7,7 @@ use muster_proto::v1;
 use muster_proto::v1::job_service_client::JobServiceClient;
 use muster_tests::{BackgroundWorker, Cluster, Ledger, damage, eventually};
 use tonic::Code;
+use tonic::transport::Endpoint;
 
 use super::{EVICT_ALL, LONG, enqueue, scheduled, stop_and_check, wait_for_cold_jobs};
 
@@ -135,7 +136,8 @@ async fn corrupt_follower(cluster: &mut Cluster, family: &str) -> u64 {
 async fn assert_stops_and_refills(cluster: &mut Cluster, node: u64) {
     let exit = cluster.exit(node).await;
     assert_eq!(exit.code, Some(5), "{}", exit.stderr);
-    assert!(exit.stderr.contains("reading cold jobs"), "{}", exit.stderr);
+    // A background compaction can read the corrupt block before the test's request does.
+    assert!(exit.stderr.contains("stored data is corrupt"), "{}", exit.stderr);
     cluster.start_node(node);
     eventually("the node is refilled", LONG, || async {
         cluster.log(node)[exit.stderr.len()..]
@@ -155,7 +157,7 @@ async fn query_of_corrupt_cold_job_stops_node() {
         let node = corrupt_follower(&mut cluster, family).await;
 
         // The client library would hide the error by trying another node.
-        let mut jobs = JobServiceClient::connect(cluster.address(node)).await.unwrap();
+        let mut jobs = JobServiceClient::new(Endpoint::new(cluster.address(node)).unwrap().connect_lazy());
         for id in &ids {
             let request = v1::GetJobRequest {
                 id: id.to_string(),
