@@ -29,6 +29,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "Job.wait_for",
         "Job.event",
         "LeasedJob.event",
+        "LeasedJob.failed_job",
+        "AttemptReport.outcome.continued",
         "OpenBatchRequest.on_success",
         "OpenBatchRequest.on_complete",
         "OpenBatchRequest.on_failure",

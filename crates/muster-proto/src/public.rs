@@ -901,6 +901,8 @@ pub struct JobSpec {
     pub on_cancel: ::core::option::Option<::prost::alloc::boxed::Box<JobSpec>>,
     #[prost(message, optional, tag = "26")]
     pub unique: ::core::option::Option<Unique>,
+    #[prost(message, optional, boxed, tag = "27")]
+    pub on_failure: ::core::option::Option<::prost::alloc::boxed::Box<JobSpec>>,
     #[prost(string, repeated, tag = "65")]
     pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "60")]
@@ -1173,6 +1175,16 @@ pub struct Job {
     pub suspensions: u32,
     #[prost(string, tag = "153")]
     pub parent_step: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "154")]
+    pub generation: u32,
+    #[prost(uint32, tag = "155")]
+    pub unread_signals: u32,
+    #[prost(string, tag = "156")]
+    pub successor: ::prost::alloc::string::String,
+    #[prost(string, tag = "157")]
+    pub on_failure: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "158")]
+    pub on_failure_job: ::core::option::Option<JobSpec>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Progress {
@@ -1195,6 +1207,8 @@ pub struct Step {
     pub result: ::prost::bytes::Bytes,
     #[prost(uint32, tag = "3")]
     pub position: u32,
+    #[prost(bool, tag = "4")]
+    pub ordered: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StepId {
@@ -1247,6 +1261,16 @@ pub struct StepRecord {
     pub detached: bool,
     #[prost(uint32, tag = "21")]
     pub opened_position: u32,
+    #[prost(bool, tag = "22")]
+    pub ordered: bool,
+    #[prost(message, optional, tag = "23")]
+    pub duration: ::core::option::Option<::prost_types::Duration>,
+    #[prost(bool, tag = "24")]
+    pub retried: bool,
+    #[prost(fixed64, tag = "25")]
+    pub arguments_digest: u64,
+    #[prost(bool, tag = "26")]
+    pub unread: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Attempt {
@@ -1446,7 +1470,7 @@ pub struct Backlog {
 pub struct WaitReason {
     #[prost(
         oneof = "wait_reason::Reason",
-        tags = "1, 2, 3, 4, 5, 6, 7, 80, 90, 150, 160, 161"
+        tags = "1, 2, 3, 4, 5, 6, 7, 80, 90, 150, 160, 161, 162"
     )]
     pub reason: ::core::option::Option<wait_reason::Reason>,
 }
@@ -1478,12 +1502,19 @@ pub mod wait_reason {
         Memory(super::MemoryWait),
         #[prost(message, tag = "161")]
         Backlog(super::BacklogWait),
+        #[prost(message, tag = "162")]
+        Rollout(super::RolloutWait),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemoryWait {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BacklogWait {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RolloutWait {
+    #[prost(string, tag = "1")]
+    pub build: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NotDue {
     #[prost(message, optional, tag = "1")]
@@ -1539,6 +1570,14 @@ pub struct StepsWait {
     pub pending: u32,
     #[prost(message, repeated, tag = "3")]
     pub first: ::prost::alloc::vec::Vec<StepRecord>,
+    #[prost(message, optional, tag = "4")]
+    pub recheck_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(uint32, tag = "5")]
+    pub rechecks: u32,
+    #[prost(message, optional, tag = "6")]
+    pub linger: ::core::option::Option<::prost_types::Duration>,
+    #[prost(string, tag = "7")]
+    pub busy: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WaitedJob {
@@ -1776,6 +1815,8 @@ pub struct ListJobsRequest {
     pub origin: i32,
     #[prost(bool, tag = "93")]
     pub include_data: bool,
+    #[prost(bool, tag = "94")]
+    pub unread_signals: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListJobsResponse {
@@ -1898,6 +1939,8 @@ pub struct RedriveJobRequest {
     pub new_id: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub from_step: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub keep_steps: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RedriveJobResponse {
@@ -1921,6 +1964,26 @@ pub struct SignalJobResponse {
     pub job_id: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub signal_number: u32,
+    #[prost(bool, tag = "3")]
+    pub existed: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SignalWithStartRequest {
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<JobSpec>,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub payload: ::core::option::Option<Payload>,
+    #[prost(string, tag = "4")]
+    pub signal_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignalWithStartResponse {
+    #[prost(string, tag = "1")]
+    pub job_id: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub started: bool,
     #[prost(bool, tag = "3")]
     pub existed: bool,
 }
@@ -2854,6 +2917,30 @@ pub mod job_service_client {
                 .insert(GrpcMethod::new("muster.v1.JobService", "SignalJob"));
             self.inner.unary(req, path, codec).await
         }
+        pub async fn signal_with_start(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SignalWithStartRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SignalWithStartResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.JobService/SignalWithStart",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.JobService", "SignalWithStart"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn run_jobs_now(
             &mut self,
             request: impl tonic::IntoRequest<super::RunJobsNowRequest>,
@@ -3411,6 +3498,8 @@ pub struct JobDefaults {
     pub heartbeat_timeout: ::core::option::Option<::prost_types::Duration>,
     #[prost(message, optional, tag = "14")]
     pub deadline: ::core::option::Option<::prost_types::Duration>,
+    #[prost(bool, tag = "15")]
+    pub retain_steps: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetQueueRequest {
@@ -6480,6 +6569,8 @@ pub struct DeadGroup {
     pub last_job_id: ::prost::alloc::string::String,
     #[prost(string, tag = "8")]
     pub common_message: ::prost::alloc::string::String,
+    #[prost(bool, tag = "9")]
+    pub children: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListDeadGroupsRequest {
@@ -6511,6 +6602,8 @@ pub struct StartRedriveRequest {
     pub payload: ::core::option::Option<Payload>,
     #[prost(string, tag = "5")]
     pub merge_json: ::prost::alloc::string::String,
+    #[prost(bool, tag = "6")]
+    pub keep_steps: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartRedriveResponse {
@@ -10372,6 +10465,8 @@ pub struct WorkerHello {
     pub reconnect_grace: ::core::option::Option<::prost_types::Duration>,
     #[prost(message, optional, tag = "11")]
     pub resume: ::core::option::Option<WorkerResume>,
+    #[prost(bool, tag = "12")]
+    pub reports_signals: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WorkerResume {
@@ -10453,7 +10548,7 @@ pub struct AttemptReport {
     pub job_id: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub fence: u64,
-    #[prost(oneof = "attempt_report::Outcome", tags = "3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "attempt_report::Outcome", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
     pub outcome: ::core::option::Option<attempt_report::Outcome>,
 }
 /// Nested message and enum types in `AttemptReport`.
@@ -10474,6 +10569,8 @@ pub mod attempt_report {
         Throttled(super::Throttled),
         #[prost(message, tag = "9")]
         Suspended(super::Suspended),
+        #[prost(message, tag = "10")]
+        Continued(::prost::alloc::boxed::Box<super::Continued>),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -10484,6 +10581,29 @@ pub struct Succeeded {
     pub result_json: ::core::option::Option<::prost_types::Value>,
     #[prost(message, repeated, tag = "3")]
     pub children: ::prost::alloc::vec::Vec<JobSpec>,
+    #[prost(message, optional, tag = "4")]
+    pub read_signals: ::core::option::Option<ReadSignals>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadSignals {
+    #[prost(message, repeated, tag = "1")]
+    pub signals: ::prost::alloc::vec::Vec<StepId>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Continued {
+    #[prost(message, optional, tag = "1")]
+    pub payload: ::core::option::Option<Payload>,
+    #[prost(uint32, tag = "2")]
+    pub schema_version: u32,
+    #[prost(message, repeated, tag = "3")]
+    pub children: ::prost::alloc::vec::Vec<JobSpec>,
+    #[prost(message, optional, tag = "4")]
+    pub read_signals: ::core::option::Option<ReadSignals>,
+    #[prost(map = "string, string", tag = "5")]
+    pub metadata: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Failed {
@@ -10504,6 +10624,12 @@ pub struct Suspended {
     pub steps: ::prost::alloc::vec::Vec<StepId>,
     #[prost(uint32, tag = "2")]
     pub count: u32,
+    #[prost(message, optional, tag = "3")]
+    pub linger: ::core::option::Option<::prost_types::Duration>,
+    #[prost(message, optional, tag = "4")]
+    pub recheck_after: ::core::option::Option<::prost_types::Duration>,
+    #[prost(string, tag = "5")]
+    pub busy: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Preempted {}
@@ -10624,6 +10750,31 @@ pub struct LeasedJob {
     #[prost(enumeration = "Isolation", tag = "93")]
     pub isolation: i32,
     #[prost(message, repeated, tag = "150")]
+    pub timeline: ::prost::alloc::vec::Vec<StepRecord>,
+    #[prost(uint32, tag = "151")]
+    pub feature_level: u32,
+    #[prost(message, optional, tag = "152")]
+    pub linger: ::core::option::Option<::prost_types::Duration>,
+    #[prost(uint32, tag = "153")]
+    pub rechecks: u32,
+    #[prost(uint32, tag = "154")]
+    pub generation: u32,
+    #[prost(message, optional, boxed, tag = "155")]
+    pub failed_job: ::core::option::Option<::prost::alloc::boxed::Box<FailedJob>>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FailedJob {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(enumeration = "JobState", tag = "3")]
+    pub state: i32,
+    #[prost(message, optional, tag = "4")]
+    pub error: ::core::option::Option<JobError>,
+    #[prost(message, repeated, tag = "5")]
+    pub steps: ::prost::alloc::vec::Vec<Step>,
+    #[prost(message, repeated, tag = "6")]
     pub timeline: ::prost::alloc::vec::Vec<StepRecord>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10751,6 +10902,8 @@ pub struct FetchJobsRequest {
     pub name: ::prost::alloc::string::String,
     #[prost(bool, tag = "8")]
     pub confirms_starts: bool,
+    #[prost(bool, tag = "9")]
+    pub reports_signals: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchJobsResponse {
@@ -10777,9 +10930,20 @@ pub struct KeepStepRequest {
     pub step: ::core::option::Option<Step>,
     #[prost(message, optional, tag = "4")]
     pub error: ::core::option::Option<JobError>,
+    #[prost(uint32, optional, tag = "5")]
+    pub after_position: ::core::option::Option<u32>,
+    #[prost(message, optional, tag = "6")]
+    pub duration: ::core::option::Option<::prost_types::Duration>,
+    #[prost(bool, tag = "7")]
+    pub retried: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KeepStepResponse {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeepStepResponse {
+    #[prost(uint32, tag = "1")]
+    pub position: u32,
+    #[prost(message, repeated, tag = "2")]
+    pub steps: ::prost::alloc::vec::Vec<StepRecord>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OpenStepsRequest {
     #[prost(string, tag = "1")]
@@ -10790,11 +10954,17 @@ pub struct OpenStepsRequest {
     pub steps: ::prost::alloc::vec::Vec<NewStep>,
     #[prost(uint32, tag = "4")]
     pub after_position: u32,
+    #[prost(bool, tag = "5")]
+    pub with_functions: bool,
+    #[prost(message, optional, tag = "6")]
+    pub wait: ::core::option::Option<::prost_types::Duration>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NewStep {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    #[prost(bool, tag = "6")]
+    pub ordered: bool,
     #[prost(oneof = "new_step::Wait", tags = "2, 3, 4, 5")]
     pub wait: ::core::option::Option<new_step::Wait>,
 }
@@ -10838,6 +11008,8 @@ pub struct ChildStep {
     pub job: ::core::option::Option<JobSpec>,
     #[prost(bool, tag = "2")]
     pub detach: bool,
+    #[prost(fixed64, tag = "3")]
+    pub arguments_digest: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SignalStep {
@@ -10851,6 +11023,26 @@ pub struct OpenStepsResponse {
     #[prost(message, repeated, tag = "1")]
     pub steps: ::prost::alloc::vec::Vec<StepRecord>,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AmendSuspensionsRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub amendments: ::prost::alloc::vec::Vec<SuspensionAmendment>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SuspensionAmendment {
+    #[prost(string, tag = "1")]
+    pub job_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub fence: u64,
+    #[prost(bool, tag = "3")]
+    pub is_final: bool,
+    #[prost(message, optional, tag = "4")]
+    pub linger: ::core::option::Option<::prost_types::Duration>,
+    #[prost(string, tag = "5")]
+    pub busy: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AmendSuspensionsResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfirmStartRequest {
     #[prost(string, tag = "1")]
@@ -11215,6 +11407,30 @@ pub mod worker_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("muster.v1.WorkerService", "OpenSteps"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn amend_suspensions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AmendSuspensionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AmendSuspensionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.WorkerService/AmendSuspensions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.WorkerService", "AmendSuspensions"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn confirm_start(

@@ -11,7 +11,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class DeadGroup(_message.Message):
-    __slots__ = ("id", "jobs", "first_at", "last_at", "kind", "error", "last_job_id", "common_message")
+    __slots__ = ("id", "jobs", "first_at", "last_at", "kind", "error", "last_job_id", "common_message", "children")
     ID_FIELD_NUMBER: _ClassVar[int]
     JOBS_FIELD_NUMBER: _ClassVar[int]
     FIRST_AT_FIELD_NUMBER: _ClassVar[int]
@@ -20,6 +20,7 @@ class DeadGroup(_message.Message):
     ERROR_FIELD_NUMBER: _ClassVar[int]
     LAST_JOB_ID_FIELD_NUMBER: _ClassVar[int]
     COMMON_MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    CHILDREN_FIELD_NUMBER: _ClassVar[int]
     id: str
     jobs: int
     first_at: _timestamp_pb2.Timestamp
@@ -28,7 +29,8 @@ class DeadGroup(_message.Message):
     error: _jobs_pb2.JobError
     last_job_id: str
     common_message: str
-    def __init__(self, id: _Optional[str] = ..., jobs: _Optional[int] = ..., first_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., last_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., kind: _Optional[str] = ..., error: _Optional[_Union[_jobs_pb2.JobError, _Mapping]] = ..., last_job_id: _Optional[str] = ..., common_message: _Optional[str] = ...) -> None: ...
+    children: bool
+    def __init__(self, id: _Optional[str] = ..., jobs: _Optional[int] = ..., first_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., last_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., kind: _Optional[str] = ..., error: _Optional[_Union[_jobs_pb2.JobError, _Mapping]] = ..., last_job_id: _Optional[str] = ..., common_message: _Optional[str] = ..., children: bool = ...) -> None: ...
 
 class ListDeadGroupsRequest(_message.Message):
     __slots__ = ("consistency",)
@@ -51,18 +53,20 @@ class ListDeadGroupsResponse(_message.Message):
     def __init__(self, groups: _Optional[_Iterable[_Union[DeadGroup, _Mapping]]] = ..., more_groups: _Optional[int] = ..., more_jobs: _Optional[int] = ..., incomplete: bool = ..., freshness: _Optional[_Union[_jobs_pb2.Freshness, _Mapping]] = ...) -> None: ...
 
 class StartRedriveRequest(_message.Message):
-    __slots__ = ("jobs", "rate", "limit", "payload", "merge_json")
+    __slots__ = ("jobs", "rate", "limit", "payload", "merge_json", "keep_steps")
     JOBS_FIELD_NUMBER: _ClassVar[int]
     RATE_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     MERGE_JSON_FIELD_NUMBER: _ClassVar[int]
+    KEEP_STEPS_FIELD_NUMBER: _ClassVar[int]
     jobs: _history_pb2.EndedJobs
     rate: _limits_pb2.RateLimit
     limit: int
     payload: _jobs_pb2.Payload
     merge_json: str
-    def __init__(self, jobs: _Optional[_Union[_history_pb2.EndedJobs, _Mapping]] = ..., rate: _Optional[_Union[_limits_pb2.RateLimit, _Mapping]] = ..., limit: _Optional[int] = ..., payload: _Optional[_Union[_jobs_pb2.Payload, _Mapping]] = ..., merge_json: _Optional[str] = ...) -> None: ...
+    keep_steps: bool
+    def __init__(self, jobs: _Optional[_Union[_history_pb2.EndedJobs, _Mapping]] = ..., rate: _Optional[_Union[_limits_pb2.RateLimit, _Mapping]] = ..., limit: _Optional[int] = ..., payload: _Optional[_Union[_jobs_pb2.Payload, _Mapping]] = ..., merge_json: _Optional[str] = ..., keep_steps: bool = ...) -> None: ...
 
 class StartRedriveResponse(_message.Message):
     __slots__ = ("id",)

@@ -264,7 +264,7 @@ class Unique(_message.Message):
     def __init__(self, key: _Optional[str] = ..., until: _Optional[_Union[UniqueUntil, str]] = ..., hold_for: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., on_conflict: _Optional[_Union[OnConflict, str]] = ..., max_wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class JobSpec(_message.Message):
-    __slots__ = ("id", "queue", "kind", "schema_version", "payload", "priority", "run_at", "delay", "idempotency_key", "max_attempts", "max_crashes", "backoff", "attempt_timeout", "expires_in", "required_labels", "metadata", "limit_keys", "cost", "ordering_key", "ordering_policy", "preferred_labels", "slots", "tenant", "nonce", "on_cancel", "unique", "tags", "heartbeat_timeout", "deadline", "batch", "wait_for")
+    __slots__ = ("id", "queue", "kind", "schema_version", "payload", "priority", "run_at", "delay", "idempotency_key", "max_attempts", "max_crashes", "backoff", "attempt_timeout", "expires_in", "required_labels", "metadata", "limit_keys", "cost", "ordering_key", "ordering_policy", "preferred_labels", "slots", "tenant", "nonce", "on_cancel", "unique", "on_failure", "tags", "heartbeat_timeout", "deadline", "batch", "wait_for")
     class RequiredLabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -312,6 +312,7 @@ class JobSpec(_message.Message):
     NONCE_FIELD_NUMBER: _ClassVar[int]
     ON_CANCEL_FIELD_NUMBER: _ClassVar[int]
     UNIQUE_FIELD_NUMBER: _ClassVar[int]
+    ON_FAILURE_FIELD_NUMBER: _ClassVar[int]
     TAGS_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_TIMEOUT_FIELD_NUMBER: _ClassVar[int]
     DEADLINE_FIELD_NUMBER: _ClassVar[int]
@@ -343,12 +344,13 @@ class JobSpec(_message.Message):
     nonce: int
     on_cancel: JobSpec
     unique: Unique
+    on_failure: JobSpec
     tags: _containers.RepeatedScalarFieldContainer[str]
     heartbeat_timeout: _duration_pb2.Duration
     deadline: _duration_pb2.Duration
     batch: str
     wait_for: EventWait
-    def __init__(self, id: _Optional[str] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., payload: _Optional[_Union[Payload, _Mapping]] = ..., priority: _Optional[_Union[Priority, str]] = ..., run_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., idempotency_key: _Optional[str] = ..., max_attempts: _Optional[int] = ..., max_crashes: _Optional[int] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., attempt_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., expires_in: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., required_labels: _Optional[_Mapping[str, str]] = ..., metadata: _Optional[_Mapping[str, str]] = ..., limit_keys: _Optional[_Iterable[_Union[LimitKey, _Mapping]]] = ..., cost: _Optional[int] = ..., ordering_key: _Optional[str] = ..., ordering_policy: _Optional[_Union[OrderingPolicy, str]] = ..., preferred_labels: _Optional[_Mapping[str, str]] = ..., slots: _Optional[int] = ..., tenant: _Optional[str] = ..., nonce: _Optional[int] = ..., on_cancel: _Optional[_Union[JobSpec, _Mapping]] = ..., unique: _Optional[_Union[Unique, _Mapping]] = ..., tags: _Optional[_Iterable[str]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deadline: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., batch: _Optional[str] = ..., wait_for: _Optional[_Union[EventWait, _Mapping]] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., payload: _Optional[_Union[Payload, _Mapping]] = ..., priority: _Optional[_Union[Priority, str]] = ..., run_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., idempotency_key: _Optional[str] = ..., max_attempts: _Optional[int] = ..., max_crashes: _Optional[int] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., attempt_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., expires_in: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., required_labels: _Optional[_Mapping[str, str]] = ..., metadata: _Optional[_Mapping[str, str]] = ..., limit_keys: _Optional[_Iterable[_Union[LimitKey, _Mapping]]] = ..., cost: _Optional[int] = ..., ordering_key: _Optional[str] = ..., ordering_policy: _Optional[_Union[OrderingPolicy, str]] = ..., preferred_labels: _Optional[_Mapping[str, str]] = ..., slots: _Optional[int] = ..., tenant: _Optional[str] = ..., nonce: _Optional[int] = ..., on_cancel: _Optional[_Union[JobSpec, _Mapping]] = ..., unique: _Optional[_Union[Unique, _Mapping]] = ..., on_failure: _Optional[_Union[JobSpec, _Mapping]] = ..., tags: _Optional[_Iterable[str]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deadline: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., batch: _Optional[str] = ..., wait_for: _Optional[_Union[EventWait, _Mapping]] = ...) -> None: ...
 
 class EventWait(_message.Message):
     __slots__ = ("name", "key", "timeout", "run_on_timeout", "only_new")
@@ -462,7 +464,7 @@ class EnqueueStreamResponse(_message.Message):
     def __init__(self, sequence: _Optional[int] = ..., results: _Optional[_Iterable[_Union[EnqueueResult, _Mapping]]] = ..., leader: _Optional[str] = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ("id", "tenant", "queue", "kind", "schema_version", "payload", "priority", "state", "enqueued_at", "available_at", "started_at", "ended_at", "attempts", "max_attempts", "crashes", "error", "result", "redriven_from", "idempotency_key", "metadata", "changed_index", "max_crashes", "limit_keys", "cost", "ordering_key", "ordering_policy", "sequence", "first_sequence", "required_labels", "preferred_labels", "slots", "attempt_error", "returns", "data_withheld", "result_json", "redriven_as", "schedule", "scheduled_for", "group", "backoff", "attempt_timeout", "expires_in", "run_at", "unique", "progress", "expected_end", "attempt_history", "attempts_left_out", "cancel_asked", "cancel_until", "cancel_outcome", "on_cancel", "cancelled_parent", "steps", "tags", "heartbeat_timeout", "deadline", "suspected_stuck", "lease_until", "on_cancel_job", "workflow", "workflow_job", "batch", "wait_for", "event", "origin", "parent", "enqueued_by", "checkpoint", "timeline", "suspended", "suspensions", "parent_step")
+    __slots__ = ("id", "tenant", "queue", "kind", "schema_version", "payload", "priority", "state", "enqueued_at", "available_at", "started_at", "ended_at", "attempts", "max_attempts", "crashes", "error", "result", "redriven_from", "idempotency_key", "metadata", "changed_index", "max_crashes", "limit_keys", "cost", "ordering_key", "ordering_policy", "sequence", "first_sequence", "required_labels", "preferred_labels", "slots", "attempt_error", "returns", "data_withheld", "result_json", "redriven_as", "schedule", "scheduled_for", "group", "backoff", "attempt_timeout", "expires_in", "run_at", "unique", "progress", "expected_end", "attempt_history", "attempts_left_out", "cancel_asked", "cancel_until", "cancel_outcome", "on_cancel", "cancelled_parent", "steps", "tags", "heartbeat_timeout", "deadline", "suspected_stuck", "lease_until", "on_cancel_job", "workflow", "workflow_job", "batch", "wait_for", "event", "origin", "parent", "enqueued_by", "checkpoint", "timeline", "suspended", "suspensions", "parent_step", "generation", "unread_signals", "successor", "on_failure", "on_failure_job")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -557,6 +559,11 @@ class Job(_message.Message):
     SUSPENDED_FIELD_NUMBER: _ClassVar[int]
     SUSPENSIONS_FIELD_NUMBER: _ClassVar[int]
     PARENT_STEP_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    UNREAD_SIGNALS_FIELD_NUMBER: _ClassVar[int]
+    SUCCESSOR_FIELD_NUMBER: _ClassVar[int]
+    ON_FAILURE_FIELD_NUMBER: _ClassVar[int]
+    ON_FAILURE_JOB_FIELD_NUMBER: _ClassVar[int]
     id: str
     tenant: str
     queue: str
@@ -630,7 +637,12 @@ class Job(_message.Message):
     suspended: bool
     suspensions: int
     parent_step: str
-    def __init__(self, id: _Optional[str] = ..., tenant: _Optional[str] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., payload: _Optional[_Union[Payload, _Mapping]] = ..., priority: _Optional[_Union[Priority, str]] = ..., state: _Optional[_Union[JobState, str]] = ..., enqueued_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., available_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., started_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., attempts: _Optional[int] = ..., max_attempts: _Optional[int] = ..., crashes: _Optional[int] = ..., error: _Optional[_Union[JobError, _Mapping]] = ..., result: _Optional[bytes] = ..., redriven_from: _Optional[str] = ..., idempotency_key: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., changed_index: _Optional[int] = ..., max_crashes: _Optional[int] = ..., limit_keys: _Optional[_Iterable[_Union[LimitKey, _Mapping]]] = ..., cost: _Optional[int] = ..., ordering_key: _Optional[str] = ..., ordering_policy: _Optional[_Union[OrderingPolicy, str]] = ..., sequence: _Optional[int] = ..., first_sequence: _Optional[int] = ..., required_labels: _Optional[_Mapping[str, str]] = ..., preferred_labels: _Optional[_Mapping[str, str]] = ..., slots: _Optional[int] = ..., attempt_error: _Optional[_Union[JobError, _Mapping]] = ..., returns: _Optional[int] = ..., data_withheld: bool = ..., result_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., redriven_as: _Optional[str] = ..., schedule: _Optional[str] = ..., scheduled_for: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., group: _Optional[str] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., attempt_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., expires_in: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., run_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unique: _Optional[_Union[Unique, _Mapping]] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., expected_end: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., attempt_history: _Optional[_Iterable[_Union[Attempt, _Mapping]]] = ..., attempts_left_out: _Optional[int] = ..., cancel_asked: bool = ..., cancel_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., cancel_outcome: _Optional[_Union[CancelOutcome, str]] = ..., on_cancel: _Optional[str] = ..., cancelled_parent: _Optional[str] = ..., steps: _Optional[_Iterable[_Union[Step, _Mapping]]] = ..., tags: _Optional[_Iterable[str]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deadline: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., suspected_stuck: bool = ..., lease_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., on_cancel_job: _Optional[_Union[JobSpec, _Mapping]] = ..., workflow: _Optional[str] = ..., workflow_job: _Optional[str] = ..., batch: _Optional[str] = ..., wait_for: _Optional[_Union[EventWait, _Mapping]] = ..., event: _Optional[_Union[ReceivedEvent, _Mapping]] = ..., origin: _Optional[_Union[JobOrigin, str]] = ..., parent: _Optional[str] = ..., enqueued_by: _Optional[str] = ..., checkpoint: _Optional[bytes] = ..., timeline: _Optional[_Iterable[_Union[StepRecord, _Mapping]]] = ..., suspended: bool = ..., suspensions: _Optional[int] = ..., parent_step: _Optional[str] = ...) -> None: ...
+    generation: int
+    unread_signals: int
+    successor: str
+    on_failure: str
+    on_failure_job: JobSpec
+    def __init__(self, id: _Optional[str] = ..., tenant: _Optional[str] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., payload: _Optional[_Union[Payload, _Mapping]] = ..., priority: _Optional[_Union[Priority, str]] = ..., state: _Optional[_Union[JobState, str]] = ..., enqueued_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., available_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., started_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., attempts: _Optional[int] = ..., max_attempts: _Optional[int] = ..., crashes: _Optional[int] = ..., error: _Optional[_Union[JobError, _Mapping]] = ..., result: _Optional[bytes] = ..., redriven_from: _Optional[str] = ..., idempotency_key: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., changed_index: _Optional[int] = ..., max_crashes: _Optional[int] = ..., limit_keys: _Optional[_Iterable[_Union[LimitKey, _Mapping]]] = ..., cost: _Optional[int] = ..., ordering_key: _Optional[str] = ..., ordering_policy: _Optional[_Union[OrderingPolicy, str]] = ..., sequence: _Optional[int] = ..., first_sequence: _Optional[int] = ..., required_labels: _Optional[_Mapping[str, str]] = ..., preferred_labels: _Optional[_Mapping[str, str]] = ..., slots: _Optional[int] = ..., attempt_error: _Optional[_Union[JobError, _Mapping]] = ..., returns: _Optional[int] = ..., data_withheld: bool = ..., result_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., redriven_as: _Optional[str] = ..., schedule: _Optional[str] = ..., scheduled_for: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., group: _Optional[str] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., attempt_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., expires_in: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., run_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unique: _Optional[_Union[Unique, _Mapping]] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., expected_end: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., attempt_history: _Optional[_Iterable[_Union[Attempt, _Mapping]]] = ..., attempts_left_out: _Optional[int] = ..., cancel_asked: bool = ..., cancel_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., cancel_outcome: _Optional[_Union[CancelOutcome, str]] = ..., on_cancel: _Optional[str] = ..., cancelled_parent: _Optional[str] = ..., steps: _Optional[_Iterable[_Union[Step, _Mapping]]] = ..., tags: _Optional[_Iterable[str]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deadline: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., suspected_stuck: bool = ..., lease_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., on_cancel_job: _Optional[_Union[JobSpec, _Mapping]] = ..., workflow: _Optional[str] = ..., workflow_job: _Optional[str] = ..., batch: _Optional[str] = ..., wait_for: _Optional[_Union[EventWait, _Mapping]] = ..., event: _Optional[_Union[ReceivedEvent, _Mapping]] = ..., origin: _Optional[_Union[JobOrigin, str]] = ..., parent: _Optional[str] = ..., enqueued_by: _Optional[str] = ..., checkpoint: _Optional[bytes] = ..., timeline: _Optional[_Iterable[_Union[StepRecord, _Mapping]]] = ..., suspended: bool = ..., suspensions: _Optional[int] = ..., parent_step: _Optional[str] = ..., generation: _Optional[int] = ..., unread_signals: _Optional[int] = ..., successor: _Optional[str] = ..., on_failure: _Optional[str] = ..., on_failure_job: _Optional[_Union[JobSpec, _Mapping]] = ...) -> None: ...
 
 class Progress(_message.Message):
     __slots__ = ("done", "total", "unit", "message", "at")
@@ -647,14 +659,16 @@ class Progress(_message.Message):
     def __init__(self, done: _Optional[int] = ..., total: _Optional[int] = ..., unit: _Optional[str] = ..., message: _Optional[str] = ..., at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class Step(_message.Message):
-    __slots__ = ("name", "result", "position")
+    __slots__ = ("name", "result", "position", "ordered")
     NAME_FIELD_NUMBER: _ClassVar[int]
     RESULT_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
+    ORDERED_FIELD_NUMBER: _ClassVar[int]
     name: str
     result: bytes
     position: int
-    def __init__(self, name: _Optional[str] = ..., result: _Optional[bytes] = ..., position: _Optional[int] = ...) -> None: ...
+    ordered: bool
+    def __init__(self, name: _Optional[str] = ..., result: _Optional[bytes] = ..., position: _Optional[int] = ..., ordered: bool = ...) -> None: ...
 
 class StepId(_message.Message):
     __slots__ = ("name", "signal_number")
@@ -665,7 +679,7 @@ class StepId(_message.Message):
     def __init__(self, name: _Optional[str] = ..., signal_number: _Optional[int] = ...) -> None: ...
 
 class StepRecord(_message.Message):
-    __slots__ = ("name", "signal_number", "type", "state", "position", "opened_at", "completed_at", "until", "awaited", "result", "result_json", "payload", "error", "message_id", "event", "event_key", "child_id", "child_kind", "child_state", "detached", "opened_position")
+    __slots__ = ("name", "signal_number", "type", "state", "position", "opened_at", "completed_at", "until", "awaited", "result", "result_json", "payload", "error", "message_id", "event", "event_key", "child_id", "child_kind", "child_state", "detached", "opened_position", "ordered", "duration", "retried", "arguments_digest", "unread")
     NAME_FIELD_NUMBER: _ClassVar[int]
     SIGNAL_NUMBER_FIELD_NUMBER: _ClassVar[int]
     TYPE_FIELD_NUMBER: _ClassVar[int]
@@ -687,6 +701,11 @@ class StepRecord(_message.Message):
     CHILD_STATE_FIELD_NUMBER: _ClassVar[int]
     DETACHED_FIELD_NUMBER: _ClassVar[int]
     OPENED_POSITION_FIELD_NUMBER: _ClassVar[int]
+    ORDERED_FIELD_NUMBER: _ClassVar[int]
+    DURATION_FIELD_NUMBER: _ClassVar[int]
+    RETRIED_FIELD_NUMBER: _ClassVar[int]
+    ARGUMENTS_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    UNREAD_FIELD_NUMBER: _ClassVar[int]
     name: str
     signal_number: int
     type: StepType
@@ -708,7 +727,12 @@ class StepRecord(_message.Message):
     child_state: JobState
     detached: bool
     opened_position: int
-    def __init__(self, name: _Optional[str] = ..., signal_number: _Optional[int] = ..., type: _Optional[_Union[StepType, str]] = ..., state: _Optional[_Union[StepState, str]] = ..., position: _Optional[int] = ..., opened_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., completed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., awaited: bool = ..., result: _Optional[bytes] = ..., result_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., payload: _Optional[_Union[Payload, _Mapping]] = ..., error: _Optional[_Union[JobError, _Mapping]] = ..., message_id: _Optional[str] = ..., event: _Optional[str] = ..., event_key: _Optional[str] = ..., child_id: _Optional[str] = ..., child_kind: _Optional[str] = ..., child_state: _Optional[_Union[JobState, str]] = ..., detached: bool = ..., opened_position: _Optional[int] = ...) -> None: ...
+    ordered: bool
+    duration: _duration_pb2.Duration
+    retried: bool
+    arguments_digest: int
+    unread: bool
+    def __init__(self, name: _Optional[str] = ..., signal_number: _Optional[int] = ..., type: _Optional[_Union[StepType, str]] = ..., state: _Optional[_Union[StepState, str]] = ..., position: _Optional[int] = ..., opened_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., completed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., awaited: bool = ..., result: _Optional[bytes] = ..., result_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., payload: _Optional[_Union[Payload, _Mapping]] = ..., error: _Optional[_Union[JobError, _Mapping]] = ..., message_id: _Optional[str] = ..., event: _Optional[str] = ..., event_key: _Optional[str] = ..., child_id: _Optional[str] = ..., child_kind: _Optional[str] = ..., child_state: _Optional[_Union[JobState, str]] = ..., detached: bool = ..., opened_position: _Optional[int] = ..., ordered: bool = ..., duration: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retried: bool = ..., arguments_digest: _Optional[int] = ..., unread: bool = ...) -> None: ...
 
 class Attempt(_message.Message):
     __slots__ = ("number", "fence", "worker", "node_id", "started_at", "ended_at", "end", "error", "log", "build", "suspended")
@@ -880,7 +904,7 @@ class Backlog(_message.Message):
     def __init__(self, before: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., at_least: bool = ...) -> None: ...
 
 class WaitReason(_message.Message):
-    __slots__ = ("not_due", "ordering", "no_worker", "paused", "limit", "no_slot", "unique_key", "parents", "event", "steps", "memory", "backlog")
+    __slots__ = ("not_due", "ordering", "no_worker", "paused", "limit", "no_slot", "unique_key", "parents", "event", "steps", "memory", "backlog", "rollout")
     NOT_DUE_FIELD_NUMBER: _ClassVar[int]
     ORDERING_FIELD_NUMBER: _ClassVar[int]
     NO_WORKER_FIELD_NUMBER: _ClassVar[int]
@@ -893,6 +917,7 @@ class WaitReason(_message.Message):
     STEPS_FIELD_NUMBER: _ClassVar[int]
     MEMORY_FIELD_NUMBER: _ClassVar[int]
     BACKLOG_FIELD_NUMBER: _ClassVar[int]
+    ROLLOUT_FIELD_NUMBER: _ClassVar[int]
     not_due: NotDue
     ordering: OrderingWait
     no_worker: NoWorker
@@ -905,7 +930,8 @@ class WaitReason(_message.Message):
     steps: StepsWait
     memory: MemoryWait
     backlog: BacklogWait
-    def __init__(self, not_due: _Optional[_Union[NotDue, _Mapping]] = ..., ordering: _Optional[_Union[OrderingWait, _Mapping]] = ..., no_worker: _Optional[_Union[NoWorker, _Mapping]] = ..., paused: _Optional[_Union[Paused, _Mapping]] = ..., limit: _Optional[_Union[LimitWait, _Mapping]] = ..., no_slot: _Optional[_Union[NoSlot, _Mapping]] = ..., unique_key: _Optional[_Union[UniqueKeyWait, _Mapping]] = ..., parents: _Optional[_Union[ParentsWait, _Mapping]] = ..., event: _Optional[_Union[EventMissing, _Mapping]] = ..., steps: _Optional[_Union[StepsWait, _Mapping]] = ..., memory: _Optional[_Union[MemoryWait, _Mapping]] = ..., backlog: _Optional[_Union[BacklogWait, _Mapping]] = ...) -> None: ...
+    rollout: RolloutWait
+    def __init__(self, not_due: _Optional[_Union[NotDue, _Mapping]] = ..., ordering: _Optional[_Union[OrderingWait, _Mapping]] = ..., no_worker: _Optional[_Union[NoWorker, _Mapping]] = ..., paused: _Optional[_Union[Paused, _Mapping]] = ..., limit: _Optional[_Union[LimitWait, _Mapping]] = ..., no_slot: _Optional[_Union[NoSlot, _Mapping]] = ..., unique_key: _Optional[_Union[UniqueKeyWait, _Mapping]] = ..., parents: _Optional[_Union[ParentsWait, _Mapping]] = ..., event: _Optional[_Union[EventMissing, _Mapping]] = ..., steps: _Optional[_Union[StepsWait, _Mapping]] = ..., memory: _Optional[_Union[MemoryWait, _Mapping]] = ..., backlog: _Optional[_Union[BacklogWait, _Mapping]] = ..., rollout: _Optional[_Union[RolloutWait, _Mapping]] = ...) -> None: ...
 
 class MemoryWait(_message.Message):
     __slots__ = ()
@@ -914,6 +940,12 @@ class MemoryWait(_message.Message):
 class BacklogWait(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
+
+class RolloutWait(_message.Message):
+    __slots__ = ("build",)
+    BUILD_FIELD_NUMBER: _ClassVar[int]
+    build: str
+    def __init__(self, build: _Optional[str] = ...) -> None: ...
 
 class NotDue(_message.Message):
     __slots__ = ("at", "backoff")
@@ -968,14 +1000,22 @@ class EventMissing(_message.Message):
     def __init__(self, wait: _Optional[_Union[EventWait, _Mapping]] = ..., until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class StepsWait(_message.Message):
-    __slots__ = ("remaining", "pending", "first")
+    __slots__ = ("remaining", "pending", "first", "recheck_at", "rechecks", "linger", "busy")
     REMAINING_FIELD_NUMBER: _ClassVar[int]
     PENDING_FIELD_NUMBER: _ClassVar[int]
     FIRST_FIELD_NUMBER: _ClassVar[int]
+    RECHECK_AT_FIELD_NUMBER: _ClassVar[int]
+    RECHECKS_FIELD_NUMBER: _ClassVar[int]
+    LINGER_FIELD_NUMBER: _ClassVar[int]
+    BUSY_FIELD_NUMBER: _ClassVar[int]
     remaining: int
     pending: int
     first: _containers.RepeatedCompositeFieldContainer[StepRecord]
-    def __init__(self, remaining: _Optional[int] = ..., pending: _Optional[int] = ..., first: _Optional[_Iterable[_Union[StepRecord, _Mapping]]] = ...) -> None: ...
+    recheck_at: _timestamp_pb2.Timestamp
+    rechecks: int
+    linger: _duration_pb2.Duration
+    busy: str
+    def __init__(self, remaining: _Optional[int] = ..., pending: _Optional[int] = ..., first: _Optional[_Iterable[_Union[StepRecord, _Mapping]]] = ..., recheck_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., rechecks: _Optional[int] = ..., linger: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., busy: _Optional[str] = ...) -> None: ...
 
 class WaitedJob(_message.Message):
     __slots__ = ("id", "state")
@@ -1159,7 +1199,7 @@ class UnroutableJobs(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., required_labels: _Optional[_Mapping[str, str]] = ..., jobs: _Optional[int] = ..., oldest_wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., workers: _Optional[_Union[WorkerMatch, _Mapping]] = ..., slots: _Optional[int] = ..., routing: _Optional[_Union[RoutingProblem, _Mapping]] = ...) -> None: ...
 
 class ListJobsRequest(_message.Message):
-    __slots__ = ("queue", "kind", "states", "page_size", "page_token", "consistency", "ended_from", "ended_before", "tag", "correlation_id", "group", "not_redriven", "suspected_stuck", "batch", "parent", "origin", "include_data")
+    __slots__ = ("queue", "kind", "states", "page_size", "page_token", "consistency", "ended_from", "ended_before", "tag", "correlation_id", "group", "not_redriven", "suspected_stuck", "batch", "parent", "origin", "include_data", "unread_signals")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     STATES_FIELD_NUMBER: _ClassVar[int]
@@ -1177,6 +1217,7 @@ class ListJobsRequest(_message.Message):
     PARENT_FIELD_NUMBER: _ClassVar[int]
     ORIGIN_FIELD_NUMBER: _ClassVar[int]
     INCLUDE_DATA_FIELD_NUMBER: _ClassVar[int]
+    UNREAD_SIGNALS_FIELD_NUMBER: _ClassVar[int]
     queue: str
     kind: str
     states: _containers.RepeatedScalarFieldContainer[JobState]
@@ -1194,7 +1235,8 @@ class ListJobsRequest(_message.Message):
     parent: str
     origin: JobOrigin
     include_data: bool
-    def __init__(self, queue: _Optional[str] = ..., kind: _Optional[str] = ..., states: _Optional[_Iterable[_Union[JobState, str]]] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., ended_from: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_before: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., tag: _Optional[str] = ..., correlation_id: _Optional[str] = ..., group: _Optional[str] = ..., not_redriven: bool = ..., suspected_stuck: bool = ..., batch: _Optional[str] = ..., parent: _Optional[str] = ..., origin: _Optional[_Union[JobOrigin, str]] = ..., include_data: bool = ...) -> None: ...
+    unread_signals: bool
+    def __init__(self, queue: _Optional[str] = ..., kind: _Optional[str] = ..., states: _Optional[_Iterable[_Union[JobState, str]]] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., ended_from: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_before: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., tag: _Optional[str] = ..., correlation_id: _Optional[str] = ..., group: _Optional[str] = ..., not_redriven: bool = ..., suspected_stuck: bool = ..., batch: _Optional[str] = ..., parent: _Optional[str] = ..., origin: _Optional[_Union[JobOrigin, str]] = ..., include_data: bool = ..., unread_signals: bool = ...) -> None: ...
 
 class ListJobsResponse(_message.Message):
     __slots__ = ("jobs", "next_page_token", "freshness", "data_included")
@@ -1325,14 +1367,16 @@ class CancelGrace(_message.Message):
     def __init__(self, level: _Optional[_Union[_limits_pb2.LimitLevel, str]] = ..., name: _Optional[str] = ..., grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class RedriveJobRequest(_message.Message):
-    __slots__ = ("id", "new_id", "from_step")
+    __slots__ = ("id", "new_id", "from_step", "keep_steps")
     ID_FIELD_NUMBER: _ClassVar[int]
     NEW_ID_FIELD_NUMBER: _ClassVar[int]
     FROM_STEP_FIELD_NUMBER: _ClassVar[int]
+    KEEP_STEPS_FIELD_NUMBER: _ClassVar[int]
     id: str
     new_id: str
     from_step: str
-    def __init__(self, id: _Optional[str] = ..., new_id: _Optional[str] = ..., from_step: _Optional[str] = ...) -> None: ...
+    keep_steps: bool
+    def __init__(self, id: _Optional[str] = ..., new_id: _Optional[str] = ..., from_step: _Optional[str] = ..., keep_steps: bool = ...) -> None: ...
 
 class RedriveJobResponse(_message.Message):
     __slots__ = ("job",)
@@ -1361,6 +1405,28 @@ class SignalJobResponse(_message.Message):
     signal_number: int
     existed: bool
     def __init__(self, job_id: _Optional[str] = ..., signal_number: _Optional[int] = ..., existed: bool = ...) -> None: ...
+
+class SignalWithStartRequest(_message.Message):
+    __slots__ = ("job", "name", "payload", "signal_id")
+    JOB_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    SIGNAL_ID_FIELD_NUMBER: _ClassVar[int]
+    job: JobSpec
+    name: str
+    payload: Payload
+    signal_id: str
+    def __init__(self, job: _Optional[_Union[JobSpec, _Mapping]] = ..., name: _Optional[str] = ..., payload: _Optional[_Union[Payload, _Mapping]] = ..., signal_id: _Optional[str] = ...) -> None: ...
+
+class SignalWithStartResponse(_message.Message):
+    __slots__ = ("job_id", "started", "existed")
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    STARTED_FIELD_NUMBER: _ClassVar[int]
+    EXISTED_FIELD_NUMBER: _ClassVar[int]
+    job_id: str
+    started: bool
+    existed: bool
+    def __init__(self, job_id: _Optional[str] = ..., started: bool = ..., existed: bool = ...) -> None: ...
 
 class WaitJobRequest(_message.Message):
     __slots__ = ("id",)

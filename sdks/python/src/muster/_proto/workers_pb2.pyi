@@ -30,7 +30,7 @@ class WorkRequest(_message.Message):
     def __init__(self, hello: _Optional[_Union[WorkerHello, _Mapping]] = ..., work: _Optional[_Union[WorkerFrame, _Mapping]] = ...) -> None: ...
 
 class WorkerHello(_message.Message):
-    __slots__ = ("name", "tenants", "queues", "kinds", "labels", "session_ttl", "slots", "message_bytes_max", "confirms_starts", "reconnect_grace", "resume")
+    __slots__ = ("name", "tenants", "queues", "kinds", "labels", "session_ttl", "slots", "message_bytes_max", "confirms_starts", "reconnect_grace", "resume", "reports_signals")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -49,6 +49,7 @@ class WorkerHello(_message.Message):
     CONFIRMS_STARTS_FIELD_NUMBER: _ClassVar[int]
     RECONNECT_GRACE_FIELD_NUMBER: _ClassVar[int]
     RESUME_FIELD_NUMBER: _ClassVar[int]
+    REPORTS_SIGNALS_FIELD_NUMBER: _ClassVar[int]
     name: str
     tenants: _containers.RepeatedScalarFieldContainer[str]
     queues: _containers.RepeatedScalarFieldContainer[str]
@@ -60,7 +61,8 @@ class WorkerHello(_message.Message):
     confirms_starts: bool
     reconnect_grace: _duration_pb2.Duration
     resume: WorkerResume
-    def __init__(self, name: _Optional[str] = ..., tenants: _Optional[_Iterable[str]] = ..., queues: _Optional[_Iterable[str]] = ..., kinds: _Optional[_Iterable[_Union[WorkerKind, _Mapping]]] = ..., labels: _Optional[_Mapping[str, str]] = ..., session_ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., slots: _Optional[int] = ..., message_bytes_max: _Optional[int] = ..., confirms_starts: bool = ..., reconnect_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., resume: _Optional[_Union[WorkerResume, _Mapping]] = ...) -> None: ...
+    reports_signals: bool
+    def __init__(self, name: _Optional[str] = ..., tenants: _Optional[_Iterable[str]] = ..., queues: _Optional[_Iterable[str]] = ..., kinds: _Optional[_Iterable[_Union[WorkerKind, _Mapping]]] = ..., labels: _Optional[_Mapping[str, str]] = ..., session_ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., slots: _Optional[int] = ..., message_bytes_max: _Optional[int] = ..., confirms_starts: bool = ..., reconnect_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., resume: _Optional[_Union[WorkerResume, _Mapping]] = ..., reports_signals: bool = ...) -> None: ...
 
 class WorkerResume(_message.Message):
     __slots__ = ("token", "sequence", "leases")
@@ -145,7 +147,7 @@ class HeartbeatResponse(_message.Message):
     def __init__(self, cancel_asked: bool = ..., time_left: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class AttemptReport(_message.Message):
-    __slots__ = ("job_id", "fence", "succeeded", "failed", "preempted", "snoozed", "cancelled", "throttled", "suspended")
+    __slots__ = ("job_id", "fence", "succeeded", "failed", "preempted", "snoozed", "cancelled", "throttled", "suspended", "continued")
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     FENCE_FIELD_NUMBER: _ClassVar[int]
     SUCCEEDED_FIELD_NUMBER: _ClassVar[int]
@@ -155,6 +157,7 @@ class AttemptReport(_message.Message):
     CANCELLED_FIELD_NUMBER: _ClassVar[int]
     THROTTLED_FIELD_NUMBER: _ClassVar[int]
     SUSPENDED_FIELD_NUMBER: _ClassVar[int]
+    CONTINUED_FIELD_NUMBER: _ClassVar[int]
     job_id: str
     fence: int
     succeeded: Succeeded
@@ -164,17 +167,47 @@ class AttemptReport(_message.Message):
     cancelled: AttemptCancelled
     throttled: Throttled
     suspended: Suspended
-    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., succeeded: _Optional[_Union[Succeeded, _Mapping]] = ..., failed: _Optional[_Union[Failed, _Mapping]] = ..., preempted: _Optional[_Union[Preempted, _Mapping]] = ..., snoozed: _Optional[_Union[Snoozed, _Mapping]] = ..., cancelled: _Optional[_Union[AttemptCancelled, _Mapping]] = ..., throttled: _Optional[_Union[Throttled, _Mapping]] = ..., suspended: _Optional[_Union[Suspended, _Mapping]] = ...) -> None: ...
+    continued: Continued
+    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., succeeded: _Optional[_Union[Succeeded, _Mapping]] = ..., failed: _Optional[_Union[Failed, _Mapping]] = ..., preempted: _Optional[_Union[Preempted, _Mapping]] = ..., snoozed: _Optional[_Union[Snoozed, _Mapping]] = ..., cancelled: _Optional[_Union[AttemptCancelled, _Mapping]] = ..., throttled: _Optional[_Union[Throttled, _Mapping]] = ..., suspended: _Optional[_Union[Suspended, _Mapping]] = ..., continued: _Optional[_Union[Continued, _Mapping]] = ...) -> None: ...
 
 class Succeeded(_message.Message):
-    __slots__ = ("result", "result_json", "children")
+    __slots__ = ("result", "result_json", "children", "read_signals")
     RESULT_FIELD_NUMBER: _ClassVar[int]
     RESULT_JSON_FIELD_NUMBER: _ClassVar[int]
     CHILDREN_FIELD_NUMBER: _ClassVar[int]
+    READ_SIGNALS_FIELD_NUMBER: _ClassVar[int]
     result: bytes
     result_json: _struct_pb2.Value
     children: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.JobSpec]
-    def __init__(self, result: _Optional[bytes] = ..., result_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., children: _Optional[_Iterable[_Union[_jobs_pb2.JobSpec, _Mapping]]] = ...) -> None: ...
+    read_signals: ReadSignals
+    def __init__(self, result: _Optional[bytes] = ..., result_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., children: _Optional[_Iterable[_Union[_jobs_pb2.JobSpec, _Mapping]]] = ..., read_signals: _Optional[_Union[ReadSignals, _Mapping]] = ...) -> None: ...
+
+class ReadSignals(_message.Message):
+    __slots__ = ("signals",)
+    SIGNALS_FIELD_NUMBER: _ClassVar[int]
+    signals: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.StepId]
+    def __init__(self, signals: _Optional[_Iterable[_Union[_jobs_pb2.StepId, _Mapping]]] = ...) -> None: ...
+
+class Continued(_message.Message):
+    __slots__ = ("payload", "schema_version", "children", "read_signals", "metadata")
+    class MetadataEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    CHILDREN_FIELD_NUMBER: _ClassVar[int]
+    READ_SIGNALS_FIELD_NUMBER: _ClassVar[int]
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    payload: _jobs_pb2.Payload
+    schema_version: int
+    children: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.JobSpec]
+    read_signals: ReadSignals
+    metadata: _containers.ScalarMap[str, str]
+    def __init__(self, payload: _Optional[_Union[_jobs_pb2.Payload, _Mapping]] = ..., schema_version: _Optional[int] = ..., children: _Optional[_Iterable[_Union[_jobs_pb2.JobSpec, _Mapping]]] = ..., read_signals: _Optional[_Union[ReadSignals, _Mapping]] = ..., metadata: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class Failed(_message.Message):
     __slots__ = ("error", "not_retryable", "retry_after", "crashed", "failed_steps")
@@ -191,12 +224,18 @@ class Failed(_message.Message):
     def __init__(self, error: _Optional[_Union[_jobs_pb2.JobError, _Mapping]] = ..., not_retryable: bool = ..., retry_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., crashed: bool = ..., failed_steps: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Suspended(_message.Message):
-    __slots__ = ("steps", "count")
+    __slots__ = ("steps", "count", "linger", "recheck_after", "busy")
     STEPS_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
+    LINGER_FIELD_NUMBER: _ClassVar[int]
+    RECHECK_AFTER_FIELD_NUMBER: _ClassVar[int]
+    BUSY_FIELD_NUMBER: _ClassVar[int]
     steps: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.StepId]
     count: int
-    def __init__(self, steps: _Optional[_Iterable[_Union[_jobs_pb2.StepId, _Mapping]]] = ..., count: _Optional[int] = ...) -> None: ...
+    linger: _duration_pb2.Duration
+    recheck_after: _duration_pb2.Duration
+    busy: str
+    def __init__(self, steps: _Optional[_Iterable[_Union[_jobs_pb2.StepId, _Mapping]]] = ..., count: _Optional[int] = ..., linger: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., recheck_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., busy: _Optional[str] = ...) -> None: ...
 
 class Preempted(_message.Message):
     __slots__ = ()
@@ -261,7 +300,7 @@ class NodeFrame(_message.Message):
     def __init__(self, jobs: _Optional[_Iterable[_Union[LeasedJob, _Mapping]]] = ..., acks: _Optional[_Iterable[_Union[ReportAck, _Mapping]]] = ..., stops: _Optional[_Iterable[_Union[StopAttempt, _Mapping]]] = ..., go_elsewhere: bool = ..., drained: bool = ...) -> None: ...
 
 class LeasedJob(_message.Message):
-    __slots__ = ("id", "tenant", "queue", "kind", "schema_version", "payload", "metadata", "fence", "attempt", "deadline", "available_at", "max_attempts", "limit_keys", "ordering_key", "sequence", "slots", "time_left", "checkpoint", "checkpoint_json", "steps", "heartbeat_timeout", "parents", "batch", "event", "suspect", "isolation", "timeline")
+    __slots__ = ("id", "tenant", "queue", "kind", "schema_version", "payload", "metadata", "fence", "attempt", "deadline", "available_at", "max_attempts", "limit_keys", "ordering_key", "sequence", "slots", "time_left", "checkpoint", "checkpoint_json", "steps", "heartbeat_timeout", "parents", "batch", "event", "suspect", "isolation", "timeline", "feature_level", "linger", "rechecks", "generation", "failed_job")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -296,6 +335,11 @@ class LeasedJob(_message.Message):
     SUSPECT_FIELD_NUMBER: _ClassVar[int]
     ISOLATION_FIELD_NUMBER: _ClassVar[int]
     TIMELINE_FIELD_NUMBER: _ClassVar[int]
+    FEATURE_LEVEL_FIELD_NUMBER: _ClassVar[int]
+    LINGER_FIELD_NUMBER: _ClassVar[int]
+    RECHECKS_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    FAILED_JOB_FIELD_NUMBER: _ClassVar[int]
     id: str
     tenant: str
     queue: str
@@ -323,7 +367,28 @@ class LeasedJob(_message.Message):
     suspect: bool
     isolation: Isolation
     timeline: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.StepRecord]
-    def __init__(self, id: _Optional[str] = ..., tenant: _Optional[str] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., payload: _Optional[_Union[_jobs_pb2.Payload, _Mapping]] = ..., metadata: _Optional[_Mapping[str, str]] = ..., fence: _Optional[int] = ..., attempt: _Optional[int] = ..., deadline: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., available_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., max_attempts: _Optional[int] = ..., limit_keys: _Optional[_Iterable[str]] = ..., ordering_key: _Optional[str] = ..., sequence: _Optional[int] = ..., slots: _Optional[int] = ..., time_left: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., checkpoint: _Optional[bytes] = ..., checkpoint_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[_jobs_pb2.Step, _Mapping]]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., parents: _Optional[_Iterable[_Union[_workflows_pb2.ParentResult, _Mapping]]] = ..., batch: _Optional[str] = ..., event: _Optional[_Union[_jobs_pb2.ReceivedEvent, _Mapping]] = ..., suspect: bool = ..., isolation: _Optional[_Union[Isolation, str]] = ..., timeline: _Optional[_Iterable[_Union[_jobs_pb2.StepRecord, _Mapping]]] = ...) -> None: ...
+    feature_level: int
+    linger: _duration_pb2.Duration
+    rechecks: int
+    generation: int
+    failed_job: FailedJob
+    def __init__(self, id: _Optional[str] = ..., tenant: _Optional[str] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., payload: _Optional[_Union[_jobs_pb2.Payload, _Mapping]] = ..., metadata: _Optional[_Mapping[str, str]] = ..., fence: _Optional[int] = ..., attempt: _Optional[int] = ..., deadline: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., available_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., max_attempts: _Optional[int] = ..., limit_keys: _Optional[_Iterable[str]] = ..., ordering_key: _Optional[str] = ..., sequence: _Optional[int] = ..., slots: _Optional[int] = ..., time_left: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., checkpoint: _Optional[bytes] = ..., checkpoint_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[_jobs_pb2.Step, _Mapping]]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., parents: _Optional[_Iterable[_Union[_workflows_pb2.ParentResult, _Mapping]]] = ..., batch: _Optional[str] = ..., event: _Optional[_Union[_jobs_pb2.ReceivedEvent, _Mapping]] = ..., suspect: bool = ..., isolation: _Optional[_Union[Isolation, str]] = ..., timeline: _Optional[_Iterable[_Union[_jobs_pb2.StepRecord, _Mapping]]] = ..., feature_level: _Optional[int] = ..., linger: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., rechecks: _Optional[int] = ..., generation: _Optional[int] = ..., failed_job: _Optional[_Union[FailedJob, _Mapping]] = ...) -> None: ...
+
+class FailedJob(_message.Message):
+    __slots__ = ("id", "kind", "state", "error", "steps", "timeline")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    STEPS_FIELD_NUMBER: _ClassVar[int]
+    TIMELINE_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    kind: str
+    state: _jobs_pb2.JobState
+    error: _jobs_pb2.JobError
+    steps: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.Step]
+    timeline: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.StepRecord]
+    def __init__(self, id: _Optional[str] = ..., kind: _Optional[str] = ..., state: _Optional[_Union[_jobs_pb2.JobState, str]] = ..., error: _Optional[_Union[_jobs_pb2.JobError, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[_jobs_pb2.Step, _Mapping]]] = ..., timeline: _Optional[_Iterable[_Union[_jobs_pb2.StepRecord, _Mapping]]] = ...) -> None: ...
 
 class ReportAck(_message.Message):
     __slots__ = ("job_id", "fence", "result", "state")
@@ -364,7 +429,7 @@ class StopAttempt(_message.Message):
     def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., reason: _Optional[_Union[StopAttempt.Reason, str]] = ...) -> None: ...
 
 class FetchJobsRequest(_message.Message):
-    __slots__ = ("kinds", "queues", "labels", "slots", "wait", "lease_for", "name", "confirms_starts")
+    __slots__ = ("kinds", "queues", "labels", "slots", "wait", "lease_for", "name", "confirms_starts", "reports_signals")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -380,6 +445,7 @@ class FetchJobsRequest(_message.Message):
     LEASE_FOR_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     CONFIRMS_STARTS_FIELD_NUMBER: _ClassVar[int]
+    REPORTS_SIGNALS_FIELD_NUMBER: _ClassVar[int]
     kinds: _containers.RepeatedCompositeFieldContainer[WorkerKind]
     queues: _containers.RepeatedScalarFieldContainer[str]
     labels: _containers.ScalarMap[str, str]
@@ -388,7 +454,8 @@ class FetchJobsRequest(_message.Message):
     lease_for: _duration_pb2.Duration
     name: str
     confirms_starts: bool
-    def __init__(self, kinds: _Optional[_Iterable[_Union[WorkerKind, _Mapping]]] = ..., queues: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., slots: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., lease_for: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., name: _Optional[str] = ..., confirms_starts: bool = ...) -> None: ...
+    reports_signals: bool
+    def __init__(self, kinds: _Optional[_Iterable[_Union[WorkerKind, _Mapping]]] = ..., queues: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., slots: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., lease_for: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., name: _Optional[str] = ..., confirms_starts: bool = ..., reports_signals: bool = ...) -> None: ...
 
 class FetchJobsResponse(_message.Message):
     __slots__ = ("jobs",)
@@ -409,46 +476,62 @@ class ReportAttemptResponse(_message.Message):
     def __init__(self, state: _Optional[_Union[_jobs_pb2.JobState, str]] = ...) -> None: ...
 
 class KeepStepRequest(_message.Message):
-    __slots__ = ("job_id", "fence", "step", "error")
+    __slots__ = ("job_id", "fence", "step", "error", "after_position", "duration", "retried")
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     FENCE_FIELD_NUMBER: _ClassVar[int]
     STEP_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    AFTER_POSITION_FIELD_NUMBER: _ClassVar[int]
+    DURATION_FIELD_NUMBER: _ClassVar[int]
+    RETRIED_FIELD_NUMBER: _ClassVar[int]
     job_id: str
     fence: int
     step: _jobs_pb2.Step
     error: _jobs_pb2.JobError
-    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., step: _Optional[_Union[_jobs_pb2.Step, _Mapping]] = ..., error: _Optional[_Union[_jobs_pb2.JobError, _Mapping]] = ...) -> None: ...
+    after_position: int
+    duration: _duration_pb2.Duration
+    retried: bool
+    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., step: _Optional[_Union[_jobs_pb2.Step, _Mapping]] = ..., error: _Optional[_Union[_jobs_pb2.JobError, _Mapping]] = ..., after_position: _Optional[int] = ..., duration: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retried: bool = ...) -> None: ...
 
 class KeepStepResponse(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("position", "steps")
+    POSITION_FIELD_NUMBER: _ClassVar[int]
+    STEPS_FIELD_NUMBER: _ClassVar[int]
+    position: int
+    steps: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.StepRecord]
+    def __init__(self, position: _Optional[int] = ..., steps: _Optional[_Iterable[_Union[_jobs_pb2.StepRecord, _Mapping]]] = ...) -> None: ...
 
 class OpenStepsRequest(_message.Message):
-    __slots__ = ("job_id", "fence", "steps", "after_position")
+    __slots__ = ("job_id", "fence", "steps", "after_position", "with_functions", "wait")
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     FENCE_FIELD_NUMBER: _ClassVar[int]
     STEPS_FIELD_NUMBER: _ClassVar[int]
     AFTER_POSITION_FIELD_NUMBER: _ClassVar[int]
+    WITH_FUNCTIONS_FIELD_NUMBER: _ClassVar[int]
+    WAIT_FIELD_NUMBER: _ClassVar[int]
     job_id: str
     fence: int
     steps: _containers.RepeatedCompositeFieldContainer[NewStep]
     after_position: int
-    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., steps: _Optional[_Iterable[_Union[NewStep, _Mapping]]] = ..., after_position: _Optional[int] = ...) -> None: ...
+    with_functions: bool
+    wait: _duration_pb2.Duration
+    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., steps: _Optional[_Iterable[_Union[NewStep, _Mapping]]] = ..., after_position: _Optional[int] = ..., with_functions: bool = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class NewStep(_message.Message):
-    __slots__ = ("name", "timer", "event", "child", "signal")
+    __slots__ = ("name", "timer", "event", "child", "signal", "ordered")
     NAME_FIELD_NUMBER: _ClassVar[int]
     TIMER_FIELD_NUMBER: _ClassVar[int]
     EVENT_FIELD_NUMBER: _ClassVar[int]
     CHILD_FIELD_NUMBER: _ClassVar[int]
     SIGNAL_FIELD_NUMBER: _ClassVar[int]
+    ORDERED_FIELD_NUMBER: _ClassVar[int]
     name: str
     timer: TimerStep
     event: EventStep
     child: ChildStep
     signal: SignalStep
-    def __init__(self, name: _Optional[str] = ..., timer: _Optional[_Union[TimerStep, _Mapping]] = ..., event: _Optional[_Union[EventStep, _Mapping]] = ..., child: _Optional[_Union[ChildStep, _Mapping]] = ..., signal: _Optional[_Union[SignalStep, _Mapping]] = ...) -> None: ...
+    ordered: bool
+    def __init__(self, name: _Optional[str] = ..., timer: _Optional[_Union[TimerStep, _Mapping]] = ..., event: _Optional[_Union[EventStep, _Mapping]] = ..., child: _Optional[_Union[ChildStep, _Mapping]] = ..., signal: _Optional[_Union[SignalStep, _Mapping]] = ..., ordered: bool = ...) -> None: ...
 
 class TimerStep(_message.Message):
     __slots__ = ("delay", "at")
@@ -473,12 +556,14 @@ class EventStep(_message.Message):
     def __init__(self, name: _Optional[str] = ..., key: _Optional[str] = ..., timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., only_new: bool = ..., continues: _Optional[str] = ...) -> None: ...
 
 class ChildStep(_message.Message):
-    __slots__ = ("job", "detach")
+    __slots__ = ("job", "detach", "arguments_digest")
     JOB_FIELD_NUMBER: _ClassVar[int]
     DETACH_FIELD_NUMBER: _ClassVar[int]
+    ARGUMENTS_DIGEST_FIELD_NUMBER: _ClassVar[int]
     job: _jobs_pb2.JobSpec
     detach: bool
-    def __init__(self, job: _Optional[_Union[_jobs_pb2.JobSpec, _Mapping]] = ..., detach: bool = ...) -> None: ...
+    arguments_digest: int
+    def __init__(self, job: _Optional[_Union[_jobs_pb2.JobSpec, _Mapping]] = ..., detach: bool = ..., arguments_digest: _Optional[int] = ...) -> None: ...
 
 class SignalStep(_message.Message):
     __slots__ = ("number", "timeout")
@@ -493,6 +578,30 @@ class OpenStepsResponse(_message.Message):
     STEPS_FIELD_NUMBER: _ClassVar[int]
     steps: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.StepRecord]
     def __init__(self, steps: _Optional[_Iterable[_Union[_jobs_pb2.StepRecord, _Mapping]]] = ...) -> None: ...
+
+class AmendSuspensionsRequest(_message.Message):
+    __slots__ = ("amendments",)
+    AMENDMENTS_FIELD_NUMBER: _ClassVar[int]
+    amendments: _containers.RepeatedCompositeFieldContainer[SuspensionAmendment]
+    def __init__(self, amendments: _Optional[_Iterable[_Union[SuspensionAmendment, _Mapping]]] = ...) -> None: ...
+
+class SuspensionAmendment(_message.Message):
+    __slots__ = ("job_id", "fence", "is_final", "linger", "busy")
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    FENCE_FIELD_NUMBER: _ClassVar[int]
+    IS_FINAL_FIELD_NUMBER: _ClassVar[int]
+    LINGER_FIELD_NUMBER: _ClassVar[int]
+    BUSY_FIELD_NUMBER: _ClassVar[int]
+    job_id: str
+    fence: int
+    is_final: bool
+    linger: _duration_pb2.Duration
+    busy: str
+    def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., is_final: bool = ..., linger: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., busy: _Optional[str] = ...) -> None: ...
+
+class AmendSuspensionsResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
 
 class ConfirmStartRequest(_message.Message):
     __slots__ = ("job_id", "fence")

@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file muster/v1/workers.proto.
  */
 export const file_muster_v1_workers: GenFile = /*@__PURE__*/
-  fileDesc("ChdtdXN0ZXIvdjEvd29ya2Vycy5wcm90bxIJbXVzdGVyLnYxImcKC1dvcmtSZXF1ZXN0EicKBWhlbGxvGAEgASgLMhYubXVzdGVyLnYxLldvcmtlckhlbGxvSAASJgoEd29yaxgCIAEoCzIWLm11c3Rlci52MS5Xb3JrZXJGcmFtZUgAQgcKBWZyYW1lIpUDCgtXb3JrZXJIZWxsbxIMCgRuYW1lGAEgASgJEg8KB3RlbmFudHMYAiADKAkSDgoGcXVldWVzGAMgAygJEiQKBWtpbmRzGAQgAygLMhUubXVzdGVyLnYxLldvcmtlcktpbmQSMgoGbGFiZWxzGAUgAygLMiIubXVzdGVyLnYxLldvcmtlckhlbGxvLkxhYmVsc0VudHJ5Ei4KC3Nlc3Npb25fdHRsGAYgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg0KBXNsb3RzGAcgASgNEhkKEW1lc3NhZ2VfYnl0ZXNfbWF4GAggASgNEhcKD2NvbmZpcm1zX3N0YXJ0cxgJIAEoCBIyCg9yZWNvbm5lY3RfZ3JhY2UYCiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJwoGcmVzdW1lGAsgASgLMhcubXVzdGVyLnYxLldvcmtlclJlc3VtZRotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIlUKDFdvcmtlclJlc3VtZRINCgV0b2tlbhgBIAEoDBIQCghzZXF1ZW5jZRgCIAEoDRIkCgZsZWFzZXMYAyADKAsyFC5tdXN0ZXIudjEuSGVsZExlYXNlIioKCUhlbGRMZWFzZRIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQiRAoKV29ya2VyS2luZBIMCgRraW5kGAEgASgJEhMKC21pbl92ZXJzaW9uGAIgASgNEhMKC21heF92ZXJzaW9uGAMgASgNIrkBCgtXb3JrZXJGcmFtZRIpCgdyZXBvcnRzGAEgAygLMhgubXVzdGVyLnYxLkF0dGVtcHRSZXBvcnQSDwoHY3JlZGl0cxgCIAEoDRINCgVxdWlldBgDIAEoCBILCgNieWUYBCABKAgSIQoFbm90ZXMYBSADKAsyEi5tdXN0ZXIudjEuSm9iTm90ZRIvCglhYmFuZG9uZWQYBiABKAsyHC5tdXN0ZXIudjEuQWJhbmRvbmVkQXR0ZW1wdHMiQgoRQWJhbmRvbmVkQXR0ZW1wdHMSLQoIYXR0ZW1wdHMYASADKAsyGy5tdXN0ZXIudjEuQWJhbmRvbmVkQXR0ZW1wdCLaAQoHSm9iTm90ZRIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQSFwoKY2hlY2twb2ludBgDIAEoDEgAiAEBEiUKCHByb2dyZXNzGAQgASgLMhMubXVzdGVyLnYxLlByb2dyZXNzEi8KD2NoZWNrcG9pbnRfanNvbhgFIAEoCzIWLmdvb2dsZS5wcm90b2J1Zi5WYWx1ZRIQCghzZXF1ZW5jZRgGIAEoBBIeCgNsb2cYSyABKAsyES5tdXN0ZXIudjEuSm9iTG9nQg0KC19jaGVja3BvaW50IjQKEEhlYXJ0YmVhdFJlcXVlc3QSIAoEbm90ZRgBIAEoCzISLm11c3Rlci52MS5Kb2JOb3RlIlcKEUhlYXJ0YmVhdFJlc3BvbnNlEhQKDGNhbmNlbF9hc2tlZBgBIAEoCBIsCgl0aW1lX2xlZnQYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24i4wIKDUF0dGVtcHRSZXBvcnQSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEikKCXN1Y2NlZWRlZBgDIAEoCzIULm11c3Rlci52MS5TdWNjZWVkZWRIABIjCgZmYWlsZWQYBCABKAsyES5tdXN0ZXIudjEuRmFpbGVkSAASKQoJcHJlZW1wdGVkGAUgASgLMhQubXVzdGVyLnYxLlByZWVtcHRlZEgAEiUKB3Nub296ZWQYBiABKAsyEi5tdXN0ZXIudjEuU25vb3plZEgAEjAKCWNhbmNlbGxlZBgHIAEoCzIbLm11c3Rlci52MS5BdHRlbXB0Q2FuY2VsbGVkSAASKQoJdGhyb3R0bGVkGAggASgLMhQubXVzdGVyLnYxLlRocm90dGxlZEgAEikKCXN1c3BlbmRlZBgJIAEoCzIULm11c3Rlci52MS5TdXNwZW5kZWRIAEIJCgdvdXRjb21lIm4KCVN1Y2NlZWRlZBIOCgZyZXN1bHQYASABKAwSKwoLcmVzdWx0X2pzb24YAiABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSJAoIY2hpbGRyZW4YAyADKAsyEi5tdXN0ZXIudjEuSm9iU3BlYyKaAQoGRmFpbGVkEiIKBWVycm9yGAEgASgLMhMubXVzdGVyLnYxLkpvYkVycm9yEhUKDW5vdF9yZXRyeWFibGUYAiABKAgSLgoLcmV0cnlfYWZ0ZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDwoHY3Jhc2hlZBgEIAEoCBIUCgxmYWlsZWRfc3RlcHMYBSADKAkiPAoJU3VzcGVuZGVkEiAKBXN0ZXBzGAEgAygLMhEubXVzdGVyLnYxLlN0ZXBJZBINCgVjb3VudBgCIAEoDSILCglQcmVlbXB0ZWQiVwoHU25vb3plZBIoCgVkZWxheRgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIiCgVlcnJvchgCIAEoCzITLm11c3Rlci52MS5Kb2JFcnJvciISChBBdHRlbXB0Q2FuY2VsbGVkImwKCVRocm90dGxlZBILCgNrZXkYASABKAkSLgoLcmV0cnlfYWZ0ZXIYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SIgoFZXJyb3IYAyABKAsyEy5tdXN0ZXIudjEuSm9iRXJyb3IiagoMV29ya1Jlc3BvbnNlEisKB3dlbGNvbWUYASABKAsyGC5tdXN0ZXIudjEuV29ya2VyV2VsY29tZUgAEiQKBHdvcmsYAiABKAsyFC5tdXN0ZXIudjEuTm9kZUZyYW1lSABCBwoFZnJhbWUiiwEKDVdvcmtlcldlbGNvbWUSEgoKc2Vzc2lvbl9pZBgBIAEoCRIPCgdub2RlX2lkGAIgASgEEi4KC3Nlc3Npb25fdHRsGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhQKDHJlc3VtZV90b2tlbhgEIAEoDBIPCgdyZXN1bWVkGAUgASgIIqEBCglOb2RlRnJhbWUSIgoEam9icxgBIAMoCzIULm11c3Rlci52MS5MZWFzZWRKb2ISIgoEYWNrcxgCIAMoCzIULm11c3Rlci52MS5SZXBvcnRBY2sSJQoFc3RvcHMYAyADKAsyFi5tdXN0ZXIudjEuU3RvcEF0dGVtcHQSFAoMZ29fZWxzZXdoZXJlGAQgASgIEg8KB2RyYWluZWQYBSABKAgi2AYKCUxlYXNlZEpvYhIKCgJpZBgBIAEoCRIOCgZ0ZW5hbnQYAiABKAkSDQoFcXVldWUYAyABKAkSDAoEa2luZBgEIAEoCRIWCg5zY2hlbWFfdmVyc2lvbhgFIAEoDRIjCgdwYXlsb2FkGAYgASgLMhIubXVzdGVyLnYxLlBheWxvYWQSNAoIbWV0YWRhdGEYByADKAsyIi5tdXN0ZXIudjEuTGVhc2VkSm9iLk1ldGFkYXRhRW50cnkSDQoFZmVuY2UYCCABKAQSDwoHYXR0ZW1wdBgJIAEoDRIsCghkZWFkbGluZRgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASMAoMYXZhaWxhYmxlX2F0GAsgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIUCgxtYXhfYXR0ZW1wdHMYDCABKA0SEgoKbGltaXRfa2V5cxgNIAMoCRIUCgxvcmRlcmluZ19rZXkYDiABKAkSEAoIc2VxdWVuY2UYDyABKAQSDQoFc2xvdHMYECABKA0SLAoJdGltZV9sZWZ0GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhIKCmNoZWNrcG9pbnQYEiABKAwSLwoPY2hlY2twb2ludF9qc29uGBMgASgLMhYuZ29vZ2xlLnByb3RvYnVmLlZhbHVlEh4KBXN0ZXBzGBQgAygLMg8ubXVzdGVyLnYxLlN0ZXASNAoRaGVhcnRiZWF0X3RpbWVvdXQYPCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SKAoHcGFyZW50cxhQIAMoCzIXLm11c3Rlci52MS5QYXJlbnRSZXN1bHQSDQoFYmF0Y2gYWiABKAkSJwoFZXZlbnQYWyABKAsyGC5tdXN0ZXIudjEuUmVjZWl2ZWRFdmVudBIPCgdzdXNwZWN0GFwgASgIEicKCWlzb2xhdGlvbhhdIAEoDjIULm11c3Rlci52MS5Jc29sYXRpb24SKAoIdGltZWxpbmUYlgEgAygLMhUubXVzdGVyLnYxLlN0ZXBSZWNvcmQaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIskBCglSZXBvcnRBY2sSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEisKBnJlc3VsdBgDIAEoDjIbLm11c3Rlci52MS5SZXBvcnRBY2suUmVzdWx0EiIKBXN0YXRlGAQgASgOMhMubXVzdGVyLnYxLkpvYlN0YXRlIkwKBlJlc3VsdBIWChJSRVNVTFRfVU5TUEVDSUZJRUQQABITCg9SRVNVTFRfQUNDRVBURUQQARIVChFSRVNVTFRfTEVBU0VfTE9TVBACIqcBCgtTdG9wQXR0ZW1wdBIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQSLQoGcmVhc29uGAMgASgOMh0ubXVzdGVyLnYxLlN0b3BBdHRlbXB0LlJlYXNvbiJKCgZSZWFzb24SFgoSUkVBU09OX1VOU1BFQ0lGSUVEEAASEQoNUkVBU09OX0NBTkNFTBABEhUKEVJFQVNPTl9MRUFTRV9MT1NUEAIivQIKEEZldGNoSm9ic1JlcXVlc3QSJAoFa2luZHMYASADKAsyFS5tdXN0ZXIudjEuV29ya2VyS2luZBIOCgZxdWV1ZXMYAiADKAkSNwoGbGFiZWxzGAMgAygLMicubXVzdGVyLnYxLkZldGNoSm9ic1JlcXVlc3QuTGFiZWxzRW50cnkSDQoFc2xvdHMYBCABKA0SJwoEd2FpdBgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIsCglsZWFzZV9mb3IYBiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDAoEbmFtZRgHIAEoCRIXCg9jb25maXJtc19zdGFydHMYCCABKAgaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASI3ChFGZXRjaEpvYnNSZXNwb25zZRIiCgRqb2JzGAEgAygLMhQubXVzdGVyLnYxLkxlYXNlZEpvYiJAChRSZXBvcnRBdHRlbXB0UmVxdWVzdBIoCgZyZXBvcnQYASABKAsyGC5tdXN0ZXIudjEuQXR0ZW1wdFJlcG9ydCI7ChVSZXBvcnRBdHRlbXB0UmVzcG9uc2USIgoFc3RhdGUYASABKA4yEy5tdXN0ZXIudjEuSm9iU3RhdGUicwoPS2VlcFN0ZXBSZXF1ZXN0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIdCgRzdGVwGAMgASgLMg8ubXVzdGVyLnYxLlN0ZXASIgoFZXJyb3IYBCABKAsyEy5tdXN0ZXIudjEuSm9iRXJyb3IiEgoQS2VlcFN0ZXBSZXNwb25zZSJsChBPcGVuU3RlcHNSZXF1ZXN0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIhCgVzdGVwcxgDIAMoCzISLm11c3Rlci52MS5OZXdTdGVwEhYKDmFmdGVyX3Bvc2l0aW9uGAQgASgNIr0BCgdOZXdTdGVwEgwKBG5hbWUYASABKAkSJQoFdGltZXIYAiABKAsyFC5tdXN0ZXIudjEuVGltZXJTdGVwSAASJQoFZXZlbnQYAyABKAsyFC5tdXN0ZXIudjEuRXZlbnRTdGVwSAASJQoFY2hpbGQYBCABKAsyFC5tdXN0ZXIudjEuQ2hpbGRTdGVwSAASJwoGc2lnbmFsGAUgASgLMhUubXVzdGVyLnYxLlNpZ25hbFN0ZXBIAEIGCgR3YWl0Il0KCVRpbWVyU3RlcBIoCgVkZWxheRgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhImCgJhdBgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAidwoJRXZlbnRTdGVwEgwKBG5hbWUYASABKAkSCwoDa2V5GAIgASgJEioKB3RpbWVvdXQYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEAoIb25seV9uZXcYBCABKAgSEQoJY29udGludWVzGAUgASgJIjwKCUNoaWxkU3RlcBIfCgNqb2IYASABKAsyEi5tdXN0ZXIudjEuSm9iU3BlYxIOCgZkZXRhY2gYAiABKAgiSAoKU2lnbmFsU3RlcBIOCgZudW1iZXIYASABKA0SKgoHdGltZW91dBgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiI5ChFPcGVuU3RlcHNSZXNwb25zZRIkCgVzdGVwcxgBIAMoCzIVLm11c3Rlci52MS5TdGVwUmVjb3JkIjQKE0NvbmZpcm1TdGFydFJlcXVlc3QSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEIkQKFENvbmZpcm1TdGFydFJlc3BvbnNlEiwKCXRpbWVfbGVmdBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJhChJTZXRMZWFzZUVuZFJlcXVlc3QSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEiwKCXRpbWVfbGVmdBgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJDChNTZXRMZWFzZUVuZFJlc3BvbnNlEiwKCXRpbWVfbGVmdBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJBChJMaXN0V29ya2Vyc1JlcXVlc3QSKwoLY29uc2lzdGVuY3kYASABKA4yFi5tdXN0ZXIudjEuQ29uc2lzdGVuY3kiZgoTTGlzdFdvcmtlcnNSZXNwb25zZRImCgd3b3JrZXJzGAEgAygLMhUubXVzdGVyLnYxLldvcmtlckluZm8SJwoJZnJlc2huZXNzGAIgASgLMhQubXVzdGVyLnYxLkZyZXNobmVzcyKpAwoKV29ya2VySW5mbxISCgpzZXNzaW9uX2lkGAEgASgJEgwKBG5hbWUYAiABKAkSDwoHbm9kZV9pZBgDIAEoBBIPCgd0ZW5hbnRzGAQgAygJEg4KBnF1ZXVlcxgFIAMoCRIkCgVraW5kcxgGIAMoCzIVLm11c3Rlci52MS5Xb3JrZXJLaW5kEjEKBmxhYmVscxgHIAMoCzIhLm11c3Rlci52MS5Xb3JrZXJJbmZvLkxhYmVsc0VudHJ5Ei0KCW9wZW5lZF9hdBgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDwoHcnVubmluZxgJIAEoDRIPCgdjcmVkaXRzGAogASgNEg0KBXF1aWV0GAsgASgIEg0KBXNsb3RzGAwgASgNEg8KB2dhdGhlcnMYDSABKA0SDwoHZHJhaW5lZBgOIAEoCBIuCglhYmFuZG9uZWQYDyADKAsyGy5tdXN0ZXIudjEuQWJhbmRvbmVkQXR0ZW1wdBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIlMKEEdldFdvcmtlclJlcXVlc3QSEgoKc2Vzc2lvbl9pZBgBIAEoCRIrCgtjb25zaXN0ZW5jeRgCIAEoDjIWLm11c3Rlci52MS5Db25zaXN0ZW5jeSLMAQoRR2V0V29ya2VyUmVzcG9uc2USJQoGd29ya2VyGAEgASgLMhUubXVzdGVyLnYxLldvcmtlckluZm8SKQoHcnVubmluZxgCIAMoCzIYLm11c3Rlci52MS5Xb3JrZXJBdHRlbXB0EigKBnJlY2VudBgDIAMoCzIYLm11c3Rlci52MS5Xb3JrZXJBdHRlbXB0EhIKCmluY29tcGxldGUYBCABKAgSJwoJZnJlc2huZXNzGAUgASgLMhQubXVzdGVyLnYxLkZyZXNobmVzcyJSCg1Xb3JrZXJBdHRlbXB0Eg4KBmpvYl9pZBgBIAEoCRIMCgRraW5kGAIgASgJEiMKB2F0dGVtcHQYAyABKAsyEi5tdXN0ZXIudjEuQXR0ZW1wdCIoChJEcmFpbldvcmtlclJlcXVlc3QSEgoKc2Vzc2lvbl9pZBgBIAEoCSImChNEcmFpbldvcmtlclJlc3BvbnNlEg8KB3J1bm5pbmcYASABKA0qUwoJSXNvbGF0aW9uEhkKFUlTT0xBVElPTl9VTlNQRUNJRklFRBAAEhUKEUlTT0xBVElPTl9QUk9DRVNTEAESFAoQSVNPTEFUSU9OX1dPUktFUhACMoIHCg1Xb3JrZXJTZXJ2aWNlEkEKBFdvcmsSFi5tdXN0ZXIudjEuV29ya1JlcXVlc3QaFy5tdXN0ZXIudjEuV29ya1Jlc3BvbnNlIgTogSYFKAEwARJMCglGZXRjaEpvYnMSGy5tdXN0ZXIudjEuRmV0Y2hKb2JzUmVxdWVzdBocLm11c3Rlci52MS5GZXRjaEpvYnNSZXNwb25zZSIE6IEmBRJYCg1SZXBvcnRBdHRlbXB0Eh8ubXVzdGVyLnYxLlJlcG9ydEF0dGVtcHRSZXF1ZXN0GiAubXVzdGVyLnYxLlJlcG9ydEF0dGVtcHRSZXNwb25zZSIE6IEmBRJMCglIZWFydGJlYXQSGy5tdXN0ZXIudjEuSGVhcnRiZWF0UmVxdWVzdBocLm11c3Rlci52MS5IZWFydGJlYXRSZXNwb25zZSIE6IEmBRJJCghLZWVwU3RlcBIaLm11c3Rlci52MS5LZWVwU3RlcFJlcXVlc3QaGy5tdXN0ZXIudjEuS2VlcFN0ZXBSZXNwb25zZSIE6IEmBRJMCglPcGVuU3RlcHMSGy5tdXN0ZXIudjEuT3BlblN0ZXBzUmVxdWVzdBocLm11c3Rlci52MS5PcGVuU3RlcHNSZXNwb25zZSIE6IEmBRJVCgxDb25maXJtU3RhcnQSHi5tdXN0ZXIudjEuQ29uZmlybVN0YXJ0UmVxdWVzdBofLm11c3Rlci52MS5Db25maXJtU3RhcnRSZXNwb25zZSIE6IEmBRJSCgtTZXRMZWFzZUVuZBIdLm11c3Rlci52MS5TZXRMZWFzZUVuZFJlcXVlc3QaHi5tdXN0ZXIudjEuU2V0TGVhc2VFbmRSZXNwb25zZSIE6IEmBRJSCgtMaXN0V29ya2VycxIdLm11c3Rlci52MS5MaXN0V29ya2Vyc1JlcXVlc3QaHi5tdXN0ZXIudjEuTGlzdFdvcmtlcnNSZXNwb25zZSIE6IEmAhJMCglHZXRXb3JrZXISGy5tdXN0ZXIudjEuR2V0V29ya2VyUmVxdWVzdBocLm11c3Rlci52MS5HZXRXb3JrZXJSZXNwb25zZSIE6IEmAhJSCgtEcmFpbldvcmtlchIdLm11c3Rlci52MS5EcmFpbldvcmtlclJlcXVlc3QaHi5tdXN0ZXIudjEuRHJhaW5Xb3JrZXJSZXNwb25zZSIE6IEmBmIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_struct, file_google_protobuf_timestamp, file_muster_v1_jobs, file_muster_v1_rights, file_muster_v1_workflows]);
+  fileDesc("ChdtdXN0ZXIvdjEvd29ya2Vycy5wcm90bxIJbXVzdGVyLnYxImcKC1dvcmtSZXF1ZXN0EicKBWhlbGxvGAEgASgLMhYubXVzdGVyLnYxLldvcmtlckhlbGxvSAASJgoEd29yaxgCIAEoCzIWLm11c3Rlci52MS5Xb3JrZXJGcmFtZUgAQgcKBWZyYW1lIq4DCgtXb3JrZXJIZWxsbxIMCgRuYW1lGAEgASgJEg8KB3RlbmFudHMYAiADKAkSDgoGcXVldWVzGAMgAygJEiQKBWtpbmRzGAQgAygLMhUubXVzdGVyLnYxLldvcmtlcktpbmQSMgoGbGFiZWxzGAUgAygLMiIubXVzdGVyLnYxLldvcmtlckhlbGxvLkxhYmVsc0VudHJ5Ei4KC3Nlc3Npb25fdHRsGAYgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg0KBXNsb3RzGAcgASgNEhkKEW1lc3NhZ2VfYnl0ZXNfbWF4GAggASgNEhcKD2NvbmZpcm1zX3N0YXJ0cxgJIAEoCBIyCg9yZWNvbm5lY3RfZ3JhY2UYCiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJwoGcmVzdW1lGAsgASgLMhcubXVzdGVyLnYxLldvcmtlclJlc3VtZRIXCg9yZXBvcnRzX3NpZ25hbHMYDCABKAgaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJVCgxXb3JrZXJSZXN1bWUSDQoFdG9rZW4YASABKAwSEAoIc2VxdWVuY2UYAiABKA0SJAoGbGVhc2VzGAMgAygLMhQubXVzdGVyLnYxLkhlbGRMZWFzZSIqCglIZWxkTGVhc2USDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEIkQKCldvcmtlcktpbmQSDAoEa2luZBgBIAEoCRITCgttaW5fdmVyc2lvbhgCIAEoDRITCgttYXhfdmVyc2lvbhgDIAEoDSK5AQoLV29ya2VyRnJhbWUSKQoHcmVwb3J0cxgBIAMoCzIYLm11c3Rlci52MS5BdHRlbXB0UmVwb3J0Eg8KB2NyZWRpdHMYAiABKA0SDQoFcXVpZXQYAyABKAgSCwoDYnllGAQgASgIEiEKBW5vdGVzGAUgAygLMhIubXVzdGVyLnYxLkpvYk5vdGUSLwoJYWJhbmRvbmVkGAYgASgLMhwubXVzdGVyLnYxLkFiYW5kb25lZEF0dGVtcHRzIkIKEUFiYW5kb25lZEF0dGVtcHRzEi0KCGF0dGVtcHRzGAEgAygLMhsubXVzdGVyLnYxLkFiYW5kb25lZEF0dGVtcHQi2gEKB0pvYk5vdGUSDgoGam9iX2lkGAEgASgJEg0KBWZlbmNlGAIgASgEEhcKCmNoZWNrcG9pbnQYAyABKAxIAIgBARIlCghwcm9ncmVzcxgEIAEoCzITLm11c3Rlci52MS5Qcm9ncmVzcxIvCg9jaGVja3BvaW50X2pzb24YBSABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSEAoIc2VxdWVuY2UYBiABKAQSHgoDbG9nGEsgASgLMhEubXVzdGVyLnYxLkpvYkxvZ0INCgtfY2hlY2twb2ludCI0ChBIZWFydGJlYXRSZXF1ZXN0EiAKBG5vdGUYASABKAsyEi5tdXN0ZXIudjEuSm9iTm90ZSJXChFIZWFydGJlYXRSZXNwb25zZRIUCgxjYW5jZWxfYXNrZWQYASABKAgSLAoJdGltZV9sZWZ0GAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIo4DCg1BdHRlbXB0UmVwb3J0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIpCglzdWNjZWVkZWQYAyABKAsyFC5tdXN0ZXIudjEuU3VjY2VlZGVkSAASIwoGZmFpbGVkGAQgASgLMhEubXVzdGVyLnYxLkZhaWxlZEgAEikKCXByZWVtcHRlZBgFIAEoCzIULm11c3Rlci52MS5QcmVlbXB0ZWRIABIlCgdzbm9vemVkGAYgASgLMhIubXVzdGVyLnYxLlNub296ZWRIABIwCgljYW5jZWxsZWQYByABKAsyGy5tdXN0ZXIudjEuQXR0ZW1wdENhbmNlbGxlZEgAEikKCXRocm90dGxlZBgIIAEoCzIULm11c3Rlci52MS5UaHJvdHRsZWRIABIpCglzdXNwZW5kZWQYCSABKAsyFC5tdXN0ZXIudjEuU3VzcGVuZGVkSAASKQoJY29udGludWVkGAogASgLMhQubXVzdGVyLnYxLkNvbnRpbnVlZEgAQgkKB291dGNvbWUinAEKCVN1Y2NlZWRlZBIOCgZyZXN1bHQYASABKAwSKwoLcmVzdWx0X2pzb24YAiABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSJAoIY2hpbGRyZW4YAyADKAsyEi5tdXN0ZXIudjEuSm9iU3BlYxIsCgxyZWFkX3NpZ25hbHMYBCABKAsyFi5tdXN0ZXIudjEuUmVhZFNpZ25hbHMiMQoLUmVhZFNpZ25hbHMSIgoHc2lnbmFscxgBIAMoCzIRLm11c3Rlci52MS5TdGVwSWQigwIKCUNvbnRpbnVlZBIjCgdwYXlsb2FkGAEgASgLMhIubXVzdGVyLnYxLlBheWxvYWQSFgoOc2NoZW1hX3ZlcnNpb24YAiABKA0SJAoIY2hpbGRyZW4YAyADKAsyEi5tdXN0ZXIudjEuSm9iU3BlYxIsCgxyZWFkX3NpZ25hbHMYBCABKAsyFi5tdXN0ZXIudjEuUmVhZFNpZ25hbHMSNAoIbWV0YWRhdGEYBSADKAsyIi5tdXN0ZXIudjEuQ29udGludWVkLk1ldGFkYXRhRW50cnkaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIpoBCgZGYWlsZWQSIgoFZXJyb3IYASABKAsyEy5tdXN0ZXIudjEuSm9iRXJyb3ISFQoNbm90X3JldHJ5YWJsZRgCIAEoCBIuCgtyZXRyeV9hZnRlchgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIPCgdjcmFzaGVkGAQgASgIEhQKDGZhaWxlZF9zdGVwcxgFIAMoCSKnAQoJU3VzcGVuZGVkEiAKBXN0ZXBzGAEgAygLMhEubXVzdGVyLnYxLlN0ZXBJZBINCgVjb3VudBgCIAEoDRIpCgZsaW5nZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SMAoNcmVjaGVja19hZnRlchgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIMCgRidXN5GAUgASgJIgsKCVByZWVtcHRlZCJXCgdTbm9vemVkEigKBWRlbGF5GAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEiIKBWVycm9yGAIgASgLMhMubXVzdGVyLnYxLkpvYkVycm9yIhIKEEF0dGVtcHRDYW5jZWxsZWQibAoJVGhyb3R0bGVkEgsKA2tleRgBIAEoCRIuCgtyZXRyeV9hZnRlchgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIiCgVlcnJvchgDIAEoCzITLm11c3Rlci52MS5Kb2JFcnJvciJqCgxXb3JrUmVzcG9uc2USKwoHd2VsY29tZRgBIAEoCzIYLm11c3Rlci52MS5Xb3JrZXJXZWxjb21lSAASJAoEd29yaxgCIAEoCzIULm11c3Rlci52MS5Ob2RlRnJhbWVIAEIHCgVmcmFtZSKLAQoNV29ya2VyV2VsY29tZRISCgpzZXNzaW9uX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAQSLgoLc2Vzc2lvbl90dGwYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFAoMcmVzdW1lX3Rva2VuGAQgASgMEg8KB3Jlc3VtZWQYBSABKAgioQEKCU5vZGVGcmFtZRIiCgRqb2JzGAEgAygLMhQubXVzdGVyLnYxLkxlYXNlZEpvYhIiCgRhY2tzGAIgAygLMhQubXVzdGVyLnYxLlJlcG9ydEFjaxIlCgVzdG9wcxgDIAMoCzIWLm11c3Rlci52MS5TdG9wQXR0ZW1wdBIUCgxnb19lbHNld2hlcmUYBCABKAgSDwoHZHJhaW5lZBgFIAEoCCLvBwoJTGVhc2VkSm9iEgoKAmlkGAEgASgJEg4KBnRlbmFudBgCIAEoCRINCgVxdWV1ZRgDIAEoCRIMCgRraW5kGAQgASgJEhYKDnNjaGVtYV92ZXJzaW9uGAUgASgNEiMKB3BheWxvYWQYBiABKAsyEi5tdXN0ZXIudjEuUGF5bG9hZBI0CghtZXRhZGF0YRgHIAMoCzIiLm11c3Rlci52MS5MZWFzZWRKb2IuTWV0YWRhdGFFbnRyeRINCgVmZW5jZRgIIAEoBBIPCgdhdHRlbXB0GAkgASgNEiwKCGRlYWRsaW5lGAogASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIwCgxhdmFpbGFibGVfYXQYCyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDG1heF9hdHRlbXB0cxgMIAEoDRISCgpsaW1pdF9rZXlzGA0gAygJEhQKDG9yZGVyaW5nX2tleRgOIAEoCRIQCghzZXF1ZW5jZRgPIAEoBBINCgVzbG90cxgQIAEoDRIsCgl0aW1lX2xlZnQYESABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEgoKY2hlY2twb2ludBgSIAEoDBIvCg9jaGVja3BvaW50X2pzb24YEyABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWUSHgoFc3RlcHMYFCADKAsyDy5tdXN0ZXIudjEuU3RlcBI0ChFoZWFydGJlYXRfdGltZW91dBg8IAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIoCgdwYXJlbnRzGFAgAygLMhcubXVzdGVyLnYxLlBhcmVudFJlc3VsdBINCgViYXRjaBhaIAEoCRInCgVldmVudBhbIAEoCzIYLm11c3Rlci52MS5SZWNlaXZlZEV2ZW50Eg8KB3N1c3BlY3QYXCABKAgSJwoJaXNvbGF0aW9uGF0gASgOMhQubXVzdGVyLnYxLklzb2xhdGlvbhIoCgh0aW1lbGluZRiWASADKAsyFS5tdXN0ZXIudjEuU3RlcFJlY29yZBIWCg1mZWF0dXJlX2xldmVsGJcBIAEoDRIqCgZsaW5nZXIYmAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhEKCHJlY2hlY2tzGJkBIAEoDRITCgpnZW5lcmF0aW9uGJoBIAEoDRIpCgpmYWlsZWRfam9iGJsBIAEoCzIULm11c3Rlci52MS5GYWlsZWRKb2IaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIrYBCglGYWlsZWRKb2ISCgoCaWQYASABKAkSDAoEa2luZBgCIAEoCRIiCgVzdGF0ZRgDIAEoDjITLm11c3Rlci52MS5Kb2JTdGF0ZRIiCgVlcnJvchgEIAEoCzITLm11c3Rlci52MS5Kb2JFcnJvchIeCgVzdGVwcxgFIAMoCzIPLm11c3Rlci52MS5TdGVwEicKCHRpbWVsaW5lGAYgAygLMhUubXVzdGVyLnYxLlN0ZXBSZWNvcmQiyQEKCVJlcG9ydEFjaxIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQSKwoGcmVzdWx0GAMgASgOMhsubXVzdGVyLnYxLlJlcG9ydEFjay5SZXN1bHQSIgoFc3RhdGUYBCABKA4yEy5tdXN0ZXIudjEuSm9iU3RhdGUiTAoGUmVzdWx0EhYKElJFU1VMVF9VTlNQRUNJRklFRBAAEhMKD1JFU1VMVF9BQ0NFUFRFRBABEhUKEVJFU1VMVF9MRUFTRV9MT1NUEAIipwEKC1N0b3BBdHRlbXB0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBItCgZyZWFzb24YAyABKA4yHS5tdXN0ZXIudjEuU3RvcEF0dGVtcHQuUmVhc29uIkoKBlJlYXNvbhIWChJSRUFTT05fVU5TUEVDSUZJRUQQABIRCg1SRUFTT05fQ0FOQ0VMEAESFQoRUkVBU09OX0xFQVNFX0xPU1QQAiLWAgoQRmV0Y2hKb2JzUmVxdWVzdBIkCgVraW5kcxgBIAMoCzIVLm11c3Rlci52MS5Xb3JrZXJLaW5kEg4KBnF1ZXVlcxgCIAMoCRI3CgZsYWJlbHMYAyADKAsyJy5tdXN0ZXIudjEuRmV0Y2hKb2JzUmVxdWVzdC5MYWJlbHNFbnRyeRINCgVzbG90cxgEIAEoDRInCgR3YWl0GAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEiwKCWxlYXNlX2ZvchgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIMCgRuYW1lGAcgASgJEhcKD2NvbmZpcm1zX3N0YXJ0cxgIIAEoCBIXCg9yZXBvcnRzX3NpZ25hbHMYCSABKAgaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASI3ChFGZXRjaEpvYnNSZXNwb25zZRIiCgRqb2JzGAEgAygLMhQubXVzdGVyLnYxLkxlYXNlZEpvYiJAChRSZXBvcnRBdHRlbXB0UmVxdWVzdBIoCgZyZXBvcnQYASABKAsyGC5tdXN0ZXIudjEuQXR0ZW1wdFJlcG9ydCI7ChVSZXBvcnRBdHRlbXB0UmVzcG9uc2USIgoFc3RhdGUYASABKA4yEy5tdXN0ZXIudjEuSm9iU3RhdGUi4QEKD0tlZXBTdGVwUmVxdWVzdBIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQSHQoEc3RlcBgDIAEoCzIPLm11c3Rlci52MS5TdGVwEiIKBWVycm9yGAQgASgLMhMubXVzdGVyLnYxLkpvYkVycm9yEhsKDmFmdGVyX3Bvc2l0aW9uGAUgASgNSACIAQESKwoIZHVyYXRpb24YBiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDwoHcmV0cmllZBgHIAEoCEIRCg9fYWZ0ZXJfcG9zaXRpb24iSgoQS2VlcFN0ZXBSZXNwb25zZRIQCghwb3NpdGlvbhgBIAEoDRIkCgVzdGVwcxgCIAMoCzIVLm11c3Rlci52MS5TdGVwUmVjb3JkIq0BChBPcGVuU3RlcHNSZXF1ZXN0Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIhCgVzdGVwcxgDIAMoCzISLm11c3Rlci52MS5OZXdTdGVwEhYKDmFmdGVyX3Bvc2l0aW9uGAQgASgNEhYKDndpdGhfZnVuY3Rpb25zGAUgASgIEicKBHdhaXQYBiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24izgEKB05ld1N0ZXASDAoEbmFtZRgBIAEoCRIlCgV0aW1lchgCIAEoCzIULm11c3Rlci52MS5UaW1lclN0ZXBIABIlCgVldmVudBgDIAEoCzIULm11c3Rlci52MS5FdmVudFN0ZXBIABIlCgVjaGlsZBgEIAEoCzIULm11c3Rlci52MS5DaGlsZFN0ZXBIABInCgZzaWduYWwYBSABKAsyFS5tdXN0ZXIudjEuU2lnbmFsU3RlcEgAEg8KB29yZGVyZWQYBiABKAhCBgoEd2FpdCJdCglUaW1lclN0ZXASKAoFZGVsYXkYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJgoCYXQYAiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wIncKCUV2ZW50U3RlcBIMCgRuYW1lGAEgASgJEgsKA2tleRgCIAEoCRIqCgd0aW1lb3V0GAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhAKCG9ubHlfbmV3GAQgASgIEhEKCWNvbnRpbnVlcxgFIAEoCSJWCglDaGlsZFN0ZXASHwoDam9iGAEgASgLMhIubXVzdGVyLnYxLkpvYlNwZWMSDgoGZGV0YWNoGAIgASgIEhgKEGFyZ3VtZW50c19kaWdlc3QYAyABKAYiSAoKU2lnbmFsU3RlcBIOCgZudW1iZXIYASABKA0SKgoHdGltZW91dBgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiI5ChFPcGVuU3RlcHNSZXNwb25zZRIkCgVzdGVwcxgBIAMoCzIVLm11c3Rlci52MS5TdGVwUmVjb3JkIk0KF0FtZW5kU3VzcGVuc2lvbnNSZXF1ZXN0EjIKCmFtZW5kbWVudHMYASADKAsyHi5tdXN0ZXIudjEuU3VzcGVuc2lvbkFtZW5kbWVudCJ/ChNTdXNwZW5zaW9uQW1lbmRtZW50Eg4KBmpvYl9pZBgBIAEoCRINCgVmZW5jZRgCIAEoBBIQCghpc19maW5hbBgDIAEoCBIpCgZsaW5nZXIYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDAoEYnVzeRgFIAEoCSIaChhBbWVuZFN1c3BlbnNpb25zUmVzcG9uc2UiNAoTQ29uZmlybVN0YXJ0UmVxdWVzdBIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQiRAoUQ29uZmlybVN0YXJ0UmVzcG9uc2USLAoJdGltZV9sZWZ0GAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uImEKElNldExlYXNlRW5kUmVxdWVzdBIOCgZqb2JfaWQYASABKAkSDQoFZmVuY2UYAiABKAQSLAoJdGltZV9sZWZ0GAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIkMKE1NldExlYXNlRW5kUmVzcG9uc2USLAoJdGltZV9sZWZ0GAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIkEKEkxpc3RXb3JrZXJzUmVxdWVzdBIrCgtjb25zaXN0ZW5jeRgBIAEoDjIWLm11c3Rlci52MS5Db25zaXN0ZW5jeSJmChNMaXN0V29ya2Vyc1Jlc3BvbnNlEiYKB3dvcmtlcnMYASADKAsyFS5tdXN0ZXIudjEuV29ya2VySW5mbxInCglmcmVzaG5lc3MYAiABKAsyFC5tdXN0ZXIudjEuRnJlc2huZXNzIqkDCgpXb3JrZXJJbmZvEhIKCnNlc3Npb25faWQYASABKAkSDAoEbmFtZRgCIAEoCRIPCgdub2RlX2lkGAMgASgEEg8KB3RlbmFudHMYBCADKAkSDgoGcXVldWVzGAUgAygJEiQKBWtpbmRzGAYgAygLMhUubXVzdGVyLnYxLldvcmtlcktpbmQSMQoGbGFiZWxzGAcgAygLMiEubXVzdGVyLnYxLldvcmtlckluZm8uTGFiZWxzRW50cnkSLQoJb3BlbmVkX2F0GAggASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIPCgdydW5uaW5nGAkgASgNEg8KB2NyZWRpdHMYCiABKA0SDQoFcXVpZXQYCyABKAgSDQoFc2xvdHMYDCABKA0SDwoHZ2F0aGVycxgNIAEoDRIPCgdkcmFpbmVkGA4gASgIEi4KCWFiYW5kb25lZBgPIAMoCzIbLm11c3Rlci52MS5BYmFuZG9uZWRBdHRlbXB0Gi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiUwoQR2V0V29ya2VyUmVxdWVzdBISCgpzZXNzaW9uX2lkGAEgASgJEisKC2NvbnNpc3RlbmN5GAIgASgOMhYubXVzdGVyLnYxLkNvbnNpc3RlbmN5IswBChFHZXRXb3JrZXJSZXNwb25zZRIlCgZ3b3JrZXIYASABKAsyFS5tdXN0ZXIudjEuV29ya2VySW5mbxIpCgdydW5uaW5nGAIgAygLMhgubXVzdGVyLnYxLldvcmtlckF0dGVtcHQSKAoGcmVjZW50GAMgAygLMhgubXVzdGVyLnYxLldvcmtlckF0dGVtcHQSEgoKaW5jb21wbGV0ZRgEIAEoCBInCglmcmVzaG5lc3MYBSABKAsyFC5tdXN0ZXIudjEuRnJlc2huZXNzIlIKDVdvcmtlckF0dGVtcHQSDgoGam9iX2lkGAEgASgJEgwKBGtpbmQYAiABKAkSIwoHYXR0ZW1wdBgDIAEoCzISLm11c3Rlci52MS5BdHRlbXB0IigKEkRyYWluV29ya2VyUmVxdWVzdBISCgpzZXNzaW9uX2lkGAEgASgJIiYKE0RyYWluV29ya2VyUmVzcG9uc2USDwoHcnVubmluZxgBIAEoDSpTCglJc29sYXRpb24SGQoVSVNPTEFUSU9OX1VOU1BFQ0lGSUVEEAASFQoRSVNPTEFUSU9OX1BST0NFU1MQARIUChBJU09MQVRJT05fV09SS0VSEAIy5QcKDVdvcmtlclNlcnZpY2USQQoEV29yaxIWLm11c3Rlci52MS5Xb3JrUmVxdWVzdBoXLm11c3Rlci52MS5Xb3JrUmVzcG9uc2UiBOiBJgUoATABEkwKCUZldGNoSm9icxIbLm11c3Rlci52MS5GZXRjaEpvYnNSZXF1ZXN0GhwubXVzdGVyLnYxLkZldGNoSm9ic1Jlc3BvbnNlIgTogSYFElgKDVJlcG9ydEF0dGVtcHQSHy5tdXN0ZXIudjEuUmVwb3J0QXR0ZW1wdFJlcXVlc3QaIC5tdXN0ZXIudjEuUmVwb3J0QXR0ZW1wdFJlc3BvbnNlIgTogSYFEkwKCUhlYXJ0YmVhdBIbLm11c3Rlci52MS5IZWFydGJlYXRSZXF1ZXN0GhwubXVzdGVyLnYxLkhlYXJ0YmVhdFJlc3BvbnNlIgTogSYFEkkKCEtlZXBTdGVwEhoubXVzdGVyLnYxLktlZXBTdGVwUmVxdWVzdBobLm11c3Rlci52MS5LZWVwU3RlcFJlc3BvbnNlIgTogSYFEkwKCU9wZW5TdGVwcxIbLm11c3Rlci52MS5PcGVuU3RlcHNSZXF1ZXN0GhwubXVzdGVyLnYxLk9wZW5TdGVwc1Jlc3BvbnNlIgTogSYFEmEKEEFtZW5kU3VzcGVuc2lvbnMSIi5tdXN0ZXIudjEuQW1lbmRTdXNwZW5zaW9uc1JlcXVlc3QaIy5tdXN0ZXIudjEuQW1lbmRTdXNwZW5zaW9uc1Jlc3BvbnNlIgTogSYFElUKDENvbmZpcm1TdGFydBIeLm11c3Rlci52MS5Db25maXJtU3RhcnRSZXF1ZXN0Gh8ubXVzdGVyLnYxLkNvbmZpcm1TdGFydFJlc3BvbnNlIgTogSYFElIKC1NldExlYXNlRW5kEh0ubXVzdGVyLnYxLlNldExlYXNlRW5kUmVxdWVzdBoeLm11c3Rlci52MS5TZXRMZWFzZUVuZFJlc3BvbnNlIgTogSYFElIKC0xpc3RXb3JrZXJzEh0ubXVzdGVyLnYxLkxpc3RXb3JrZXJzUmVxdWVzdBoeLm11c3Rlci52MS5MaXN0V29ya2Vyc1Jlc3BvbnNlIgTogSYCEkwKCUdldFdvcmtlchIbLm11c3Rlci52MS5HZXRXb3JrZXJSZXF1ZXN0GhwubXVzdGVyLnYxLkdldFdvcmtlclJlc3BvbnNlIgTogSYCElIKC0RyYWluV29ya2VyEh0ubXVzdGVyLnYxLkRyYWluV29ya2VyUmVxdWVzdBoeLm11c3Rlci52MS5EcmFpbldvcmtlclJlc3BvbnNlIgTogSYGYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_struct, file_google_protobuf_timestamp, file_muster_v1_jobs, file_muster_v1_rights, file_muster_v1_workflows]);
 
 /**
  * @generated from message muster.v1.WorkRequest
@@ -121,6 +121,11 @@ export type WorkerHello = Message<"muster.v1.WorkerHello"> & {
    * @generated from field: muster.v1.WorkerResume resume = 11;
    */
   resume?: WorkerResume | undefined;
+
+  /**
+   * @generated from field: bool reports_signals = 12;
+   */
+  reportsSignals: boolean;
 };
 
 /**
@@ -181,6 +186,11 @@ export type WorkerHelloJson = {
    * @generated from field: muster.v1.WorkerResume resume = 11;
    */
   resume?: WorkerResumeJson;
+
+  /**
+   * @generated from field: bool reports_signals = 12;
+   */
+  reportsSignals?: boolean;
 };
 
 /**
@@ -635,6 +645,12 @@ export type AttemptReport = Message<"muster.v1.AttemptReport"> & {
      */
     value: Suspended;
     case: "suspended";
+  } | {
+    /**
+     * @generated from field: muster.v1.Continued continued = 10;
+     */
+    value: Continued;
+    case: "continued";
   } | { case: undefined; value?: undefined };
 };
 
@@ -686,6 +702,11 @@ export type AttemptReportJson = {
    * @generated from field: muster.v1.Suspended suspended = 9;
    */
   suspended?: SuspendedJson;
+
+  /**
+   * @generated from field: muster.v1.Continued continued = 10;
+   */
+  continued?: ContinuedJson;
 };
 
 /**
@@ -713,6 +734,11 @@ export type Succeeded = Message<"muster.v1.Succeeded"> & {
    * @generated from field: repeated muster.v1.JobSpec children = 3;
    */
   children: JobSpec[];
+
+  /**
+   * @generated from field: muster.v1.ReadSignals read_signals = 4;
+   */
+  readSignals?: ReadSignals | undefined;
 };
 
 /**
@@ -733,6 +759,11 @@ export type SucceededJson = {
    * @generated from field: repeated muster.v1.JobSpec children = 3;
    */
   children?: JobSpecJson[];
+
+  /**
+   * @generated from field: muster.v1.ReadSignals read_signals = 4;
+   */
+  readSignals?: ReadSignalsJson;
 };
 
 /**
@@ -741,6 +772,100 @@ export type SucceededJson = {
  */
 export const SucceededSchema: GenMessage<Succeeded, {jsonType: SucceededJson}> = /*@__PURE__*/
   messageDesc(file_muster_v1_workers, 11);
+
+/**
+ * @generated from message muster.v1.ReadSignals
+ */
+export type ReadSignals = Message<"muster.v1.ReadSignals"> & {
+  /**
+   * @generated from field: repeated muster.v1.StepId signals = 1;
+   */
+  signals: StepId[];
+};
+
+/**
+ * @generated from message muster.v1.ReadSignals
+ */
+export type ReadSignalsJson = {
+  /**
+   * @generated from field: repeated muster.v1.StepId signals = 1;
+   */
+  signals?: StepIdJson[];
+};
+
+/**
+ * Describes the message muster.v1.ReadSignals.
+ * Use `create(ReadSignalsSchema)` to create a new message.
+ */
+export const ReadSignalsSchema: GenMessage<ReadSignals, {jsonType: ReadSignalsJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 12);
+
+/**
+ * @generated from message muster.v1.Continued
+ */
+export type Continued = Message<"muster.v1.Continued"> & {
+  /**
+   * @generated from field: muster.v1.Payload payload = 1;
+   */
+  payload?: Payload | undefined;
+
+  /**
+   * @generated from field: uint32 schema_version = 2;
+   */
+  schemaVersion: number;
+
+  /**
+   * @generated from field: repeated muster.v1.JobSpec children = 3;
+   */
+  children: JobSpec[];
+
+  /**
+   * @generated from field: muster.v1.ReadSignals read_signals = 4;
+   */
+  readSignals?: ReadSignals | undefined;
+
+  /**
+   * @generated from field: map<string, string> metadata = 5;
+   */
+  metadata: { [key: string]: string };
+};
+
+/**
+ * @generated from message muster.v1.Continued
+ */
+export type ContinuedJson = {
+  /**
+   * @generated from field: muster.v1.Payload payload = 1;
+   */
+  payload?: PayloadJson;
+
+  /**
+   * @generated from field: uint32 schema_version = 2;
+   */
+  schemaVersion?: number;
+
+  /**
+   * @generated from field: repeated muster.v1.JobSpec children = 3;
+   */
+  children?: JobSpecJson[];
+
+  /**
+   * @generated from field: muster.v1.ReadSignals read_signals = 4;
+   */
+  readSignals?: ReadSignalsJson;
+
+  /**
+   * @generated from field: map<string, string> metadata = 5;
+   */
+  metadata?: { [key: string]: string };
+};
+
+/**
+ * Describes the message muster.v1.Continued.
+ * Use `create(ContinuedSchema)` to create a new message.
+ */
+export const ContinuedSchema: GenMessage<Continued, {jsonType: ContinuedJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 13);
 
 /**
  * @generated from message muster.v1.Failed
@@ -807,7 +932,7 @@ export type FailedJson = {
  * Use `create(FailedSchema)` to create a new message.
  */
 export const FailedSchema: GenMessage<Failed, {jsonType: FailedJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 12);
+  messageDesc(file_muster_v1_workers, 14);
 
 /**
  * @generated from message muster.v1.Suspended
@@ -822,6 +947,21 @@ export type Suspended = Message<"muster.v1.Suspended"> & {
    * @generated from field: uint32 count = 2;
    */
   count: number;
+
+  /**
+   * @generated from field: google.protobuf.Duration linger = 3;
+   */
+  linger?: Duration | undefined;
+
+  /**
+   * @generated from field: google.protobuf.Duration recheck_after = 4;
+   */
+  recheckAfter?: Duration | undefined;
+
+  /**
+   * @generated from field: string busy = 5;
+   */
+  busy: string;
 };
 
 /**
@@ -837,6 +977,21 @@ export type SuspendedJson = {
    * @generated from field: uint32 count = 2;
    */
   count?: number;
+
+  /**
+   * @generated from field: google.protobuf.Duration linger = 3;
+   */
+  linger?: DurationJson;
+
+  /**
+   * @generated from field: google.protobuf.Duration recheck_after = 4;
+   */
+  recheckAfter?: DurationJson;
+
+  /**
+   * @generated from field: string busy = 5;
+   */
+  busy?: string;
 };
 
 /**
@@ -844,7 +999,7 @@ export type SuspendedJson = {
  * Use `create(SuspendedSchema)` to create a new message.
  */
 export const SuspendedSchema: GenMessage<Suspended, {jsonType: SuspendedJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 13);
+  messageDesc(file_muster_v1_workers, 15);
 
 /**
  * @generated from message muster.v1.Preempted
@@ -863,7 +1018,7 @@ export type PreemptedJson = {
  * Use `create(PreemptedSchema)` to create a new message.
  */
 export const PreemptedSchema: GenMessage<Preempted, {jsonType: PreemptedJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 14);
+  messageDesc(file_muster_v1_workers, 16);
 
 /**
  * @generated from message muster.v1.Snoozed
@@ -900,7 +1055,7 @@ export type SnoozedJson = {
  * Use `create(SnoozedSchema)` to create a new message.
  */
 export const SnoozedSchema: GenMessage<Snoozed, {jsonType: SnoozedJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 15);
+  messageDesc(file_muster_v1_workers, 17);
 
 /**
  * @generated from message muster.v1.AttemptCancelled
@@ -919,7 +1074,7 @@ export type AttemptCancelledJson = {
  * Use `create(AttemptCancelledSchema)` to create a new message.
  */
 export const AttemptCancelledSchema: GenMessage<AttemptCancelled, {jsonType: AttemptCancelledJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 16);
+  messageDesc(file_muster_v1_workers, 18);
 
 /**
  * @generated from message muster.v1.Throttled
@@ -966,7 +1121,7 @@ export type ThrottledJson = {
  * Use `create(ThrottledSchema)` to create a new message.
  */
 export const ThrottledSchema: GenMessage<Throttled, {jsonType: ThrottledJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 17);
+  messageDesc(file_muster_v1_workers, 19);
 
 /**
  * @generated from message muster.v1.WorkResponse
@@ -1010,7 +1165,7 @@ export type WorkResponseJson = {
  * Use `create(WorkResponseSchema)` to create a new message.
  */
 export const WorkResponseSchema: GenMessage<WorkResponse, {jsonType: WorkResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 18);
+  messageDesc(file_muster_v1_workers, 20);
 
 /**
  * @generated from message muster.v1.WorkerWelcome
@@ -1077,7 +1232,7 @@ export type WorkerWelcomeJson = {
  * Use `create(WorkerWelcomeSchema)` to create a new message.
  */
 export const WorkerWelcomeSchema: GenMessage<WorkerWelcome, {jsonType: WorkerWelcomeJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 19);
+  messageDesc(file_muster_v1_workers, 21);
 
 /**
  * @generated from message muster.v1.NodeFrame
@@ -1144,7 +1299,7 @@ export type NodeFrameJson = {
  * Use `create(NodeFrameSchema)` to create a new message.
  */
 export const NodeFrameSchema: GenMessage<NodeFrame, {jsonType: NodeFrameJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 20);
+  messageDesc(file_muster_v1_workers, 22);
 
 /**
  * @generated from message muster.v1.LeasedJob
@@ -1284,6 +1439,31 @@ export type LeasedJob = Message<"muster.v1.LeasedJob"> & {
    * @generated from field: repeated muster.v1.StepRecord timeline = 150;
    */
   timeline: StepRecord[];
+
+  /**
+   * @generated from field: uint32 feature_level = 151;
+   */
+  featureLevel: number;
+
+  /**
+   * @generated from field: google.protobuf.Duration linger = 152;
+   */
+  linger?: Duration | undefined;
+
+  /**
+   * @generated from field: uint32 rechecks = 153;
+   */
+  rechecks: number;
+
+  /**
+   * @generated from field: uint32 generation = 154;
+   */
+  generation: number;
+
+  /**
+   * @generated from field: muster.v1.FailedJob failed_job = 155;
+   */
+  failedJob?: FailedJob | undefined;
 };
 
 /**
@@ -1424,6 +1604,31 @@ export type LeasedJobJson = {
    * @generated from field: repeated muster.v1.StepRecord timeline = 150;
    */
   timeline?: StepRecordJson[];
+
+  /**
+   * @generated from field: uint32 feature_level = 151;
+   */
+  featureLevel?: number;
+
+  /**
+   * @generated from field: google.protobuf.Duration linger = 152;
+   */
+  linger?: DurationJson;
+
+  /**
+   * @generated from field: uint32 rechecks = 153;
+   */
+  rechecks?: number;
+
+  /**
+   * @generated from field: uint32 generation = 154;
+   */
+  generation?: number;
+
+  /**
+   * @generated from field: muster.v1.FailedJob failed_job = 155;
+   */
+  failedJob?: FailedJobJson;
 };
 
 /**
@@ -1431,7 +1636,84 @@ export type LeasedJobJson = {
  * Use `create(LeasedJobSchema)` to create a new message.
  */
 export const LeasedJobSchema: GenMessage<LeasedJob, {jsonType: LeasedJobJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 21);
+  messageDesc(file_muster_v1_workers, 23);
+
+/**
+ * @generated from message muster.v1.FailedJob
+ */
+export type FailedJob = Message<"muster.v1.FailedJob"> & {
+  /**
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * @generated from field: string kind = 2;
+   */
+  kind: string;
+
+  /**
+   * @generated from field: muster.v1.JobState state = 3;
+   */
+  state: JobState;
+
+  /**
+   * @generated from field: muster.v1.JobError error = 4;
+   */
+  error?: JobError | undefined;
+
+  /**
+   * @generated from field: repeated muster.v1.Step steps = 5;
+   */
+  steps: Step[];
+
+  /**
+   * @generated from field: repeated muster.v1.StepRecord timeline = 6;
+   */
+  timeline: StepRecord[];
+};
+
+/**
+ * @generated from message muster.v1.FailedJob
+ */
+export type FailedJobJson = {
+  /**
+   * @generated from field: string id = 1;
+   */
+  id?: string;
+
+  /**
+   * @generated from field: string kind = 2;
+   */
+  kind?: string;
+
+  /**
+   * @generated from field: muster.v1.JobState state = 3;
+   */
+  state?: JobStateJson;
+
+  /**
+   * @generated from field: muster.v1.JobError error = 4;
+   */
+  error?: JobErrorJson;
+
+  /**
+   * @generated from field: repeated muster.v1.Step steps = 5;
+   */
+  steps?: StepJson[];
+
+  /**
+   * @generated from field: repeated muster.v1.StepRecord timeline = 6;
+   */
+  timeline?: StepRecordJson[];
+};
+
+/**
+ * Describes the message muster.v1.FailedJob.
+ * Use `create(FailedJobSchema)` to create a new message.
+ */
+export const FailedJobSchema: GenMessage<FailedJob, {jsonType: FailedJobJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 24);
 
 /**
  * @generated from message muster.v1.ReportAck
@@ -1488,7 +1770,7 @@ export type ReportAckJson = {
  * Use `create(ReportAckSchema)` to create a new message.
  */
 export const ReportAckSchema: GenMessage<ReportAck, {jsonType: ReportAckJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 22);
+  messageDesc(file_muster_v1_workers, 25);
 
 /**
  * @generated from enum muster.v1.ReportAck.Result
@@ -1519,7 +1801,7 @@ export type ReportAck_ResultJson = "RESULT_UNSPECIFIED" | "RESULT_ACCEPTED" | "R
  * Describes the enum muster.v1.ReportAck.Result.
  */
 export const ReportAck_ResultSchema: GenEnum<ReportAck_Result, ReportAck_ResultJson> = /*@__PURE__*/
-  enumDesc(file_muster_v1_workers, 22, 0);
+  enumDesc(file_muster_v1_workers, 25, 0);
 
 /**
  * @generated from message muster.v1.StopAttempt
@@ -1566,7 +1848,7 @@ export type StopAttemptJson = {
  * Use `create(StopAttemptSchema)` to create a new message.
  */
 export const StopAttemptSchema: GenMessage<StopAttempt, {jsonType: StopAttemptJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 23);
+  messageDesc(file_muster_v1_workers, 26);
 
 /**
  * @generated from enum muster.v1.StopAttempt.Reason
@@ -1597,7 +1879,7 @@ export type StopAttempt_ReasonJson = "REASON_UNSPECIFIED" | "REASON_CANCEL" | "R
  * Describes the enum muster.v1.StopAttempt.Reason.
  */
 export const StopAttempt_ReasonSchema: GenEnum<StopAttempt_Reason, StopAttempt_ReasonJson> = /*@__PURE__*/
-  enumDesc(file_muster_v1_workers, 23, 0);
+  enumDesc(file_muster_v1_workers, 26, 0);
 
 /**
  * @generated from message muster.v1.FetchJobsRequest
@@ -1642,6 +1924,11 @@ export type FetchJobsRequest = Message<"muster.v1.FetchJobsRequest"> & {
    * @generated from field: bool confirms_starts = 8;
    */
   confirmsStarts: boolean;
+
+  /**
+   * @generated from field: bool reports_signals = 9;
+   */
+  reportsSignals: boolean;
 };
 
 /**
@@ -1687,6 +1974,11 @@ export type FetchJobsRequestJson = {
    * @generated from field: bool confirms_starts = 8;
    */
   confirmsStarts?: boolean;
+
+  /**
+   * @generated from field: bool reports_signals = 9;
+   */
+  reportsSignals?: boolean;
 };
 
 /**
@@ -1694,7 +1986,7 @@ export type FetchJobsRequestJson = {
  * Use `create(FetchJobsRequestSchema)` to create a new message.
  */
 export const FetchJobsRequestSchema: GenMessage<FetchJobsRequest, {jsonType: FetchJobsRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 24);
+  messageDesc(file_muster_v1_workers, 27);
 
 /**
  * @generated from message muster.v1.FetchJobsResponse
@@ -1721,7 +2013,7 @@ export type FetchJobsResponseJson = {
  * Use `create(FetchJobsResponseSchema)` to create a new message.
  */
 export const FetchJobsResponseSchema: GenMessage<FetchJobsResponse, {jsonType: FetchJobsResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 25);
+  messageDesc(file_muster_v1_workers, 28);
 
 /**
  * @generated from message muster.v1.ReportAttemptRequest
@@ -1748,7 +2040,7 @@ export type ReportAttemptRequestJson = {
  * Use `create(ReportAttemptRequestSchema)` to create a new message.
  */
 export const ReportAttemptRequestSchema: GenMessage<ReportAttemptRequest, {jsonType: ReportAttemptRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 26);
+  messageDesc(file_muster_v1_workers, 29);
 
 /**
  * @generated from message muster.v1.ReportAttemptResponse
@@ -1775,7 +2067,7 @@ export type ReportAttemptResponseJson = {
  * Use `create(ReportAttemptResponseSchema)` to create a new message.
  */
 export const ReportAttemptResponseSchema: GenMessage<ReportAttemptResponse, {jsonType: ReportAttemptResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 27);
+  messageDesc(file_muster_v1_workers, 30);
 
 /**
  * @generated from message muster.v1.KeepStepRequest
@@ -1800,6 +2092,21 @@ export type KeepStepRequest = Message<"muster.v1.KeepStepRequest"> & {
    * @generated from field: muster.v1.JobError error = 4;
    */
   error?: JobError | undefined;
+
+  /**
+   * @generated from field: optional uint32 after_position = 5;
+   */
+  afterPosition?: number | undefined;
+
+  /**
+   * @generated from field: google.protobuf.Duration duration = 6;
+   */
+  duration?: Duration | undefined;
+
+  /**
+   * @generated from field: bool retried = 7;
+   */
+  retried: boolean;
 };
 
 /**
@@ -1825,6 +2132,21 @@ export type KeepStepRequestJson = {
    * @generated from field: muster.v1.JobError error = 4;
    */
   error?: JobErrorJson;
+
+  /**
+   * @generated from field: optional uint32 after_position = 5;
+   */
+  afterPosition?: number;
+
+  /**
+   * @generated from field: google.protobuf.Duration duration = 6;
+   */
+  duration?: DurationJson;
+
+  /**
+   * @generated from field: bool retried = 7;
+   */
+  retried?: boolean;
 };
 
 /**
@@ -1832,18 +2154,36 @@ export type KeepStepRequestJson = {
  * Use `create(KeepStepRequestSchema)` to create a new message.
  */
 export const KeepStepRequestSchema: GenMessage<KeepStepRequest, {jsonType: KeepStepRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 28);
+  messageDesc(file_muster_v1_workers, 31);
 
 /**
  * @generated from message muster.v1.KeepStepResponse
  */
 export type KeepStepResponse = Message<"muster.v1.KeepStepResponse"> & {
+  /**
+   * @generated from field: uint32 position = 1;
+   */
+  position: number;
+
+  /**
+   * @generated from field: repeated muster.v1.StepRecord steps = 2;
+   */
+  steps: StepRecord[];
 };
 
 /**
  * @generated from message muster.v1.KeepStepResponse
  */
 export type KeepStepResponseJson = {
+  /**
+   * @generated from field: uint32 position = 1;
+   */
+  position?: number;
+
+  /**
+   * @generated from field: repeated muster.v1.StepRecord steps = 2;
+   */
+  steps?: StepRecordJson[];
 };
 
 /**
@@ -1851,7 +2191,7 @@ export type KeepStepResponseJson = {
  * Use `create(KeepStepResponseSchema)` to create a new message.
  */
 export const KeepStepResponseSchema: GenMessage<KeepStepResponse, {jsonType: KeepStepResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 29);
+  messageDesc(file_muster_v1_workers, 32);
 
 /**
  * @generated from message muster.v1.OpenStepsRequest
@@ -1876,6 +2216,16 @@ export type OpenStepsRequest = Message<"muster.v1.OpenStepsRequest"> & {
    * @generated from field: uint32 after_position = 4;
    */
   afterPosition: number;
+
+  /**
+   * @generated from field: bool with_functions = 5;
+   */
+  withFunctions: boolean;
+
+  /**
+   * @generated from field: google.protobuf.Duration wait = 6;
+   */
+  wait?: Duration | undefined;
 };
 
 /**
@@ -1901,6 +2251,16 @@ export type OpenStepsRequestJson = {
    * @generated from field: uint32 after_position = 4;
    */
   afterPosition?: number;
+
+  /**
+   * @generated from field: bool with_functions = 5;
+   */
+  withFunctions?: boolean;
+
+  /**
+   * @generated from field: google.protobuf.Duration wait = 6;
+   */
+  wait?: DurationJson;
 };
 
 /**
@@ -1908,7 +2268,7 @@ export type OpenStepsRequestJson = {
  * Use `create(OpenStepsRequestSchema)` to create a new message.
  */
 export const OpenStepsRequestSchema: GenMessage<OpenStepsRequest, {jsonType: OpenStepsRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 30);
+  messageDesc(file_muster_v1_workers, 33);
 
 /**
  * @generated from message muster.v1.NewStep
@@ -1947,6 +2307,11 @@ export type NewStep = Message<"muster.v1.NewStep"> & {
     value: SignalStep;
     case: "signal";
   } | { case: undefined; value?: undefined };
+
+  /**
+   * @generated from field: bool ordered = 6;
+   */
+  ordered: boolean;
 };
 
 /**
@@ -1977,6 +2342,11 @@ export type NewStepJson = {
    * @generated from field: muster.v1.SignalStep signal = 5;
    */
   signal?: SignalStepJson;
+
+  /**
+   * @generated from field: bool ordered = 6;
+   */
+  ordered?: boolean;
 };
 
 /**
@@ -1984,7 +2354,7 @@ export type NewStepJson = {
  * Use `create(NewStepSchema)` to create a new message.
  */
 export const NewStepSchema: GenMessage<NewStep, {jsonType: NewStepJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 31);
+  messageDesc(file_muster_v1_workers, 34);
 
 /**
  * @generated from message muster.v1.TimerStep
@@ -2021,7 +2391,7 @@ export type TimerStepJson = {
  * Use `create(TimerStepSchema)` to create a new message.
  */
 export const TimerStepSchema: GenMessage<TimerStep, {jsonType: TimerStepJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 32);
+  messageDesc(file_muster_v1_workers, 35);
 
 /**
  * @generated from message muster.v1.EventStep
@@ -2088,7 +2458,7 @@ export type EventStepJson = {
  * Use `create(EventStepSchema)` to create a new message.
  */
 export const EventStepSchema: GenMessage<EventStep, {jsonType: EventStepJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 33);
+  messageDesc(file_muster_v1_workers, 36);
 
 /**
  * @generated from message muster.v1.ChildStep
@@ -2103,6 +2473,11 @@ export type ChildStep = Message<"muster.v1.ChildStep"> & {
    * @generated from field: bool detach = 2;
    */
   detach: boolean;
+
+  /**
+   * @generated from field: fixed64 arguments_digest = 3;
+   */
+  argumentsDigest: bigint;
 };
 
 /**
@@ -2118,6 +2493,11 @@ export type ChildStepJson = {
    * @generated from field: bool detach = 2;
    */
   detach?: boolean;
+
+  /**
+   * @generated from field: fixed64 arguments_digest = 3;
+   */
+  argumentsDigest?: string;
 };
 
 /**
@@ -2125,7 +2505,7 @@ export type ChildStepJson = {
  * Use `create(ChildStepSchema)` to create a new message.
  */
 export const ChildStepSchema: GenMessage<ChildStep, {jsonType: ChildStepJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 34);
+  messageDesc(file_muster_v1_workers, 37);
 
 /**
  * @generated from message muster.v1.SignalStep
@@ -2162,7 +2542,7 @@ export type SignalStepJson = {
  * Use `create(SignalStepSchema)` to create a new message.
  */
 export const SignalStepSchema: GenMessage<SignalStep, {jsonType: SignalStepJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 35);
+  messageDesc(file_muster_v1_workers, 38);
 
 /**
  * @generated from message muster.v1.OpenStepsResponse
@@ -2189,7 +2569,120 @@ export type OpenStepsResponseJson = {
  * Use `create(OpenStepsResponseSchema)` to create a new message.
  */
 export const OpenStepsResponseSchema: GenMessage<OpenStepsResponse, {jsonType: OpenStepsResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 36);
+  messageDesc(file_muster_v1_workers, 39);
+
+/**
+ * @generated from message muster.v1.AmendSuspensionsRequest
+ */
+export type AmendSuspensionsRequest = Message<"muster.v1.AmendSuspensionsRequest"> & {
+  /**
+   * @generated from field: repeated muster.v1.SuspensionAmendment amendments = 1;
+   */
+  amendments: SuspensionAmendment[];
+};
+
+/**
+ * @generated from message muster.v1.AmendSuspensionsRequest
+ */
+export type AmendSuspensionsRequestJson = {
+  /**
+   * @generated from field: repeated muster.v1.SuspensionAmendment amendments = 1;
+   */
+  amendments?: SuspensionAmendmentJson[];
+};
+
+/**
+ * Describes the message muster.v1.AmendSuspensionsRequest.
+ * Use `create(AmendSuspensionsRequestSchema)` to create a new message.
+ */
+export const AmendSuspensionsRequestSchema: GenMessage<AmendSuspensionsRequest, {jsonType: AmendSuspensionsRequestJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 40);
+
+/**
+ * @generated from message muster.v1.SuspensionAmendment
+ */
+export type SuspensionAmendment = Message<"muster.v1.SuspensionAmendment"> & {
+  /**
+   * @generated from field: string job_id = 1;
+   */
+  jobId: string;
+
+  /**
+   * @generated from field: uint64 fence = 2;
+   */
+  fence: bigint;
+
+  /**
+   * @generated from field: bool is_final = 3;
+   */
+  isFinal: boolean;
+
+  /**
+   * @generated from field: google.protobuf.Duration linger = 4;
+   */
+  linger?: Duration | undefined;
+
+  /**
+   * @generated from field: string busy = 5;
+   */
+  busy: string;
+};
+
+/**
+ * @generated from message muster.v1.SuspensionAmendment
+ */
+export type SuspensionAmendmentJson = {
+  /**
+   * @generated from field: string job_id = 1;
+   */
+  jobId?: string;
+
+  /**
+   * @generated from field: uint64 fence = 2;
+   */
+  fence?: string;
+
+  /**
+   * @generated from field: bool is_final = 3;
+   */
+  isFinal?: boolean;
+
+  /**
+   * @generated from field: google.protobuf.Duration linger = 4;
+   */
+  linger?: DurationJson;
+
+  /**
+   * @generated from field: string busy = 5;
+   */
+  busy?: string;
+};
+
+/**
+ * Describes the message muster.v1.SuspensionAmendment.
+ * Use `create(SuspensionAmendmentSchema)` to create a new message.
+ */
+export const SuspensionAmendmentSchema: GenMessage<SuspensionAmendment, {jsonType: SuspensionAmendmentJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 41);
+
+/**
+ * @generated from message muster.v1.AmendSuspensionsResponse
+ */
+export type AmendSuspensionsResponse = Message<"muster.v1.AmendSuspensionsResponse"> & {
+};
+
+/**
+ * @generated from message muster.v1.AmendSuspensionsResponse
+ */
+export type AmendSuspensionsResponseJson = {
+};
+
+/**
+ * Describes the message muster.v1.AmendSuspensionsResponse.
+ * Use `create(AmendSuspensionsResponseSchema)` to create a new message.
+ */
+export const AmendSuspensionsResponseSchema: GenMessage<AmendSuspensionsResponse, {jsonType: AmendSuspensionsResponseJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_workers, 42);
 
 /**
  * @generated from message muster.v1.ConfirmStartRequest
@@ -2226,7 +2719,7 @@ export type ConfirmStartRequestJson = {
  * Use `create(ConfirmStartRequestSchema)` to create a new message.
  */
 export const ConfirmStartRequestSchema: GenMessage<ConfirmStartRequest, {jsonType: ConfirmStartRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 37);
+  messageDesc(file_muster_v1_workers, 43);
 
 /**
  * @generated from message muster.v1.ConfirmStartResponse
@@ -2253,7 +2746,7 @@ export type ConfirmStartResponseJson = {
  * Use `create(ConfirmStartResponseSchema)` to create a new message.
  */
 export const ConfirmStartResponseSchema: GenMessage<ConfirmStartResponse, {jsonType: ConfirmStartResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 38);
+  messageDesc(file_muster_v1_workers, 44);
 
 /**
  * @generated from message muster.v1.SetLeaseEndRequest
@@ -2300,7 +2793,7 @@ export type SetLeaseEndRequestJson = {
  * Use `create(SetLeaseEndRequestSchema)` to create a new message.
  */
 export const SetLeaseEndRequestSchema: GenMessage<SetLeaseEndRequest, {jsonType: SetLeaseEndRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 39);
+  messageDesc(file_muster_v1_workers, 45);
 
 /**
  * @generated from message muster.v1.SetLeaseEndResponse
@@ -2327,7 +2820,7 @@ export type SetLeaseEndResponseJson = {
  * Use `create(SetLeaseEndResponseSchema)` to create a new message.
  */
 export const SetLeaseEndResponseSchema: GenMessage<SetLeaseEndResponse, {jsonType: SetLeaseEndResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 40);
+  messageDesc(file_muster_v1_workers, 46);
 
 /**
  * @generated from message muster.v1.ListWorkersRequest
@@ -2354,7 +2847,7 @@ export type ListWorkersRequestJson = {
  * Use `create(ListWorkersRequestSchema)` to create a new message.
  */
 export const ListWorkersRequestSchema: GenMessage<ListWorkersRequest, {jsonType: ListWorkersRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 41);
+  messageDesc(file_muster_v1_workers, 47);
 
 /**
  * @generated from message muster.v1.ListWorkersResponse
@@ -2391,7 +2884,7 @@ export type ListWorkersResponseJson = {
  * Use `create(ListWorkersResponseSchema)` to create a new message.
  */
 export const ListWorkersResponseSchema: GenMessage<ListWorkersResponse, {jsonType: ListWorkersResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 42);
+  messageDesc(file_muster_v1_workers, 48);
 
 /**
  * @generated from message muster.v1.WorkerInfo
@@ -2558,7 +3051,7 @@ export type WorkerInfoJson = {
  * Use `create(WorkerInfoSchema)` to create a new message.
  */
 export const WorkerInfoSchema: GenMessage<WorkerInfo, {jsonType: WorkerInfoJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 43);
+  messageDesc(file_muster_v1_workers, 49);
 
 /**
  * @generated from message muster.v1.GetWorkerRequest
@@ -2595,7 +3088,7 @@ export type GetWorkerRequestJson = {
  * Use `create(GetWorkerRequestSchema)` to create a new message.
  */
 export const GetWorkerRequestSchema: GenMessage<GetWorkerRequest, {jsonType: GetWorkerRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 44);
+  messageDesc(file_muster_v1_workers, 50);
 
 /**
  * @generated from message muster.v1.GetWorkerResponse
@@ -2662,7 +3155,7 @@ export type GetWorkerResponseJson = {
  * Use `create(GetWorkerResponseSchema)` to create a new message.
  */
 export const GetWorkerResponseSchema: GenMessage<GetWorkerResponse, {jsonType: GetWorkerResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 45);
+  messageDesc(file_muster_v1_workers, 51);
 
 /**
  * @generated from message muster.v1.WorkerAttempt
@@ -2709,7 +3202,7 @@ export type WorkerAttemptJson = {
  * Use `create(WorkerAttemptSchema)` to create a new message.
  */
 export const WorkerAttemptSchema: GenMessage<WorkerAttempt, {jsonType: WorkerAttemptJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 46);
+  messageDesc(file_muster_v1_workers, 52);
 
 /**
  * @generated from message muster.v1.DrainWorkerRequest
@@ -2736,7 +3229,7 @@ export type DrainWorkerRequestJson = {
  * Use `create(DrainWorkerRequestSchema)` to create a new message.
  */
 export const DrainWorkerRequestSchema: GenMessage<DrainWorkerRequest, {jsonType: DrainWorkerRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 47);
+  messageDesc(file_muster_v1_workers, 53);
 
 /**
  * @generated from message muster.v1.DrainWorkerResponse
@@ -2763,7 +3256,7 @@ export type DrainWorkerResponseJson = {
  * Use `create(DrainWorkerResponseSchema)` to create a new message.
  */
 export const DrainWorkerResponseSchema: GenMessage<DrainWorkerResponse, {jsonType: DrainWorkerResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_workers, 48);
+  messageDesc(file_muster_v1_workers, 54);
 
 /**
  * @generated from enum muster.v1.Isolation
@@ -2847,6 +3340,14 @@ export const WorkerService: GenService<{
     methodKind: "unary";
     input: typeof OpenStepsRequestSchema;
     output: typeof OpenStepsResponseSchema;
+  },
+  /**
+   * @generated from rpc muster.v1.WorkerService.AmendSuspensions
+   */
+  amendSuspensions: {
+    methodKind: "unary";
+    input: typeof AmendSuspensionsRequestSchema;
+    output: typeof AmendSuspensionsResponseSchema;
   },
   /**
    * @generated from rpc muster.v1.WorkerService.ConfirmStart
