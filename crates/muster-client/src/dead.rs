@@ -190,6 +190,7 @@ impl Client {
             limit: redrive.limit,
             payload: job.payload,
             merge_json: text("merge_json", redrive.merge_json.clone())?,
+            keep_steps: false,
         };
         let response = self.change(rpc!(DeadJobServiceClient::start_redrive), message).await?;
         Ok(response.id)

@@ -182,6 +182,7 @@ impl JobSearch {
             not_redriven: self.not_redriven,
             suspected_stuck: self.suspected_stuck,
             include_data: false,
+            unread_signals: false,
         })
     }
 

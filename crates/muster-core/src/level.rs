@@ -263,6 +263,10 @@ features! {
         SetLeaseEnd,
     }
     FIFTH_RELEASE => {
+        /// Dead children whose failures were passed to their parents form groups of their own.
+        ChildGroups,
+        /// A job can have an `on_failure` job.
+        FailureHooks,
         /// Tenants take turns at firing their timers.
         FairTimers,
         /// Nodes also evict the first jobs of lanes, ordering keys that dead jobs hold, and the completed steps of pinned
@@ -270,14 +274,25 @@ features! {
         FullEviction,
         /// Workers number the notes of an attempt, so that a resent or delayed note does not count as a new one.
         NumberedNotes,
+        /// A finished job retains its unread signals or passes them on, and a job can continue with a new payload.
+        Mailboxes,
         /// A limit on memory, the backlog or a quota rejects new work, and only delays accepted work.
         Pacing,
+        /// A suspension can be provisional, workers learn the complete order of a job's steps, and a resumed job keeps its
+        /// progress.
+        Rechecks,
+        /// A child that a redriven parent starts again inherits the steps of the earlier child.
+        RedriveKeepsChildSteps,
         /// A restore ends the visibility timeout of each received SQS message, so that the receive counts.
         RestoreCountsReceives,
         /// A bulk replay can include the older jobs of each unique key.
         ReplayOlderJobs,
         /// A worker that reconnects can move its leases to its new session.
         ResumableSessions,
+        /// A queue or kind can retain the results of the steps of its succeeded jobs.
+        RetainedSteps,
+        /// A job that has stored steps keeps its side of an active rollout.
+        StepsKeepRolloutSide,
     }
 }
 

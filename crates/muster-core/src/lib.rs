@@ -97,7 +97,7 @@ pub use crate::manual_actions::OperateCommand;
 pub use crate::memory::{BacklogShortage, MemoryBudget, MemoryCause, MemoryShortage, Shortage};
 pub use crate::notes::{
     AttemptLog, JobCheckpointRow, JobLogRow, LOG_BYTES_MAX, Log, LogLine, NewLines, Note, NoteReply, Progress, SaidRow,
-    StoredSuccess,
+    Success,
 };
 pub use crate::protocol::command::*;
 pub use crate::protocol::explain::*;
@@ -125,8 +125,8 @@ pub use crate::stats::{
     OVERSIZED_BYTES, RecentStats, Resolution, Series, StatsRow, StatsScope, TENANT_SERIES_MAX,
 };
 pub use crate::step::{
-    Envelope, NewSignal, NewStep, NewWait, OpenSteps, OrphanRow, Step, StepCommand, StepId, StepReport, StepRow,
-    StepSource, StepState,
+    Activity, Amendment, Continuation, Envelope, FailedJob, FunctionState, NewSignal, NewStep, NewWait, OpenSteps,
+    OrphanRow, SIGNALS_UNREAD, Step, StepCommand, StepId, StepReport, StepRow, StepSource, StepState,
 };
 pub use crate::storage::restore::RestoreError;
 pub use crate::storage::row::*;

@@ -56,8 +56,9 @@ pub struct StepRecord {
 }
 
 impl StepRecord {
-    pub(crate) fn of(step: &Step) -> Self {
-        Self {
+    /// Converts a step of a handler. Returns `None` for the cluster's internal records.
+    pub(crate) fn of(step: &Step) -> Option<Self> {
+        Some(Self {
             key: (step.name.clone(), step.signal_number()),
             source: match &step.source {
                 StepSource::Function => StepType::Function,
@@ -68,6 +69,7 @@ impl StepRecord {
                     detached: *detached,
                 },
                 StepSource::Signal { .. } => StepType::Signal,
+                StepSource::FormerChild { .. } | StepSource::FailedJob(_) => return None,
             },
             state: step.state,
             position: step.position,
@@ -75,7 +77,7 @@ impl StepRecord {
             bytes: step.bytes() as u64,
             until: step.until,
             message: step.envelope.as_ref().map(|envelope| envelope.id.clone()),
-        }
+        })
     }
 
     /// Returns whether the step is a wait that has not completed.
@@ -118,7 +120,10 @@ pub(crate) fn inherited(spec: &JobSpec) -> Vec<StepRecord> {
         step.is_fatal || (waits_for_message && step.state == StepState::Pending)
     };
     let steps = spec.extras.iter().flat_map(|extras| &extras.steps);
-    steps.filter(|step| !is_dropped(step)).map(StepRecord::of).collect()
+    steps
+        .filter(|step| !is_dropped(step))
+        .filter_map(StepRecord::of)
+        .collect()
 }
 
 /// Returns the step that started the job. A redrive of a child job was not started by a step.
@@ -165,7 +170,7 @@ pub(crate) fn command_effect(command: &StepCommand, reply: &Reply) -> Option<Eff
 pub(crate) fn suspension(report: &AttemptReport, reply: ReportReply) -> Option<Effect> {
     match (&report.outcome, reply) {
         (
-            AttemptOutcome::Suspended { steps, count },
+            AttemptOutcome::Suspended { steps, count, .. },
             ReportReply::Accepted(JobState::Blocked | JobState::Available),
         ) => Some(Effect::JobSuspended {
             job: report.job.into(),

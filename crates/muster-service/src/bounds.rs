@@ -66,6 +66,13 @@ pub(crate) const RESUMED_LEASES_MAX: usize = 100_000;
 pub const SESSION_TTL_DEFAULT: Millis = 10_000;
 /// Maximum number of slots (concurrent jobs) of a worker that polls with `FetchJobs` instead of using a stream.
 pub const FETCH_SLOTS_MAX: u32 = 100;
+/// Maximum time that `OpenSteps` waits for a step to complete.
+pub const STEPS_WAIT_MAX: Millis = 60_000;
+/// Maximum size of a worker's description of a handler's work outside steps, in bytes. Longer text is truncated.
+pub const BUSY_BYTES_MAX: usize = 256;
+/// The label that the cluster gives to workers that report the signals that a handler has read, and requires of the
+/// workers for the jobs that a signal starts.
+pub const SIGNALS_LABEL: &str = "muster.reports-signals";
 /// Maximum time that a fetch call waits for jobs.
 pub const FETCH_WAIT_MAX: Millis = 60_000;
 /// Default time that a fetch call waits for jobs.

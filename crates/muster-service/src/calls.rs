@@ -18,9 +18,11 @@ macro_rules! call_table {
                 call get_job(GetJobRequest) -> GetJobResponse;
                 call cancel_job(CancelJobRequest) -> CancelJobResponse;
                 call_with_jobs signal_job(SignalJobRequest) -> SignalJobResponse;
+                call_with_jobs signal_with_start(SignalWithStartRequest) -> SignalWithStartResponse;
                 call heartbeat(HeartbeatRequest) -> HeartbeatResponse;
                 call keep_step(KeepStepRequest) -> KeepStepResponse;
                 call open_steps(OpenStepsRequest) -> OpenStepsResponse;
+                call amend_suspensions(AmendSuspensionsRequest) -> AmendSuspensionsResponse;
                 call confirm_start(ConfirmStartRequest) -> ConfirmStartResponse;
                 call set_lease_end(SetLeaseEndRequest) -> SetLeaseEndResponse;
                 call report_attempt(ReportAttemptRequest) -> ReportAttemptResponse;

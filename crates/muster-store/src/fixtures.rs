@@ -17,6 +17,7 @@ use crate::codec::*;
 use crate::identity::{self, FORMAT, Identity};
 use crate::log::fixture as log_fixture;
 use crate::samples;
+use crate::samples::functions;
 use crate::samples::leases;
 use crate::samples::operations;
 use crate::samples::sqs;
@@ -196,19 +197,24 @@ fn suspect_encoding_is_stable() {
 
 #[test]
 fn step_encoding_is_stable() {
-    let batch = steps::batch();
-    check("batch-steps-2", &batch, &encode_batch(&batch).unwrap(), |bytes| {
-        decode_batch(bytes).unwrap()
-    });
-    let replies = steps::replies();
-    let encoded = encode_replies(&replies).unwrap();
-    check("replies-steps-2", &replies, &encoded, |bytes| {
-        decode_replies(bytes).unwrap()
-    });
-    let job = steps::job();
-    check("job-steps-2", &job, &encode_job(&job).unwrap(), |bytes| {
-        decode_job(bytes).unwrap()
-    });
+    for (name, batch, replies, job) in [
+        ("steps", steps::batch(), steps::replies(), steps::job()),
+        ("functions", functions::batch(), functions::replies(), functions::job()),
+    ] {
+        check(
+            &format!("batch-{name}-2"),
+            &batch,
+            &encode_batch(&batch).unwrap(),
+            |bytes| decode_batch(bytes).unwrap(),
+        );
+        let encoded = encode_replies(&replies).unwrap();
+        check(&format!("replies-{name}-2"), &replies, &encoded, |bytes| {
+            decode_replies(bytes).unwrap()
+        });
+        check(&format!("job-{name}-2"), &job, &encode_job(&job).unwrap(), |bytes| {
+            decode_job(bytes).unwrap()
+        });
+    }
 }
 
 #[test]
@@ -362,6 +368,7 @@ fn samples_cover_every_command_and_reply() {
         Reply::Handled(_) => 25,
         Reply::LeaseEnds { .. } => 26,
         Reply::Resumed(_) => 27,
+        Reply::SignalledHolder { .. } => 28,
     };
     let complete = |numbers: BTreeSet<usize>| numbers.iter().copied().eq(0..numbers.len());
     let commands = [
@@ -381,11 +388,12 @@ fn samples_cover_every_command_and_reply() {
         leases::resumption().1,
         suspects::replies(),
         steps::replies(),
+        functions::replies(),
         sqs::replies(),
     ]
     .concat()
     .iter()
     .map(reply)
     .collect();
-    assert!(complete(replies.clone()) && replies.len() == 28, "{replies:?}");
+    assert!(complete(replies.clone()) && replies.len() == 29, "{replies:?}");
 }

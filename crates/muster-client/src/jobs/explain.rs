@@ -336,7 +336,7 @@ pub struct WorkerMatch {
 impl WaitReason {
     fn from_proto(reason: v1::WaitReason) -> Self {
         match reason.reason {
-            None => Self::Unknown,
+            None | Some(Why::Rollout(_)) => Self::Unknown,
             Some(Why::NotDue(wait)) => Self::NotDue {
                 at: time(wait.at),
                 backoff: wait.backoff,

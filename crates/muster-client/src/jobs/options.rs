@@ -497,6 +497,7 @@ impl Enqueue {
                 .wait_for
                 .map(|event| event.into_proto().map(Box::new))
                 .transpose()?,
+            on_failure: None,
         };
         Ok((id, spec))
     }

@@ -76,6 +76,7 @@ impl Client {
             id: id.to_string(),
             new_id: id_text(new_id),
             from_step,
+            keep_steps: false,
         };
         let response = self.change(rpc!(JobServiceClient::redrive_job), message).await?;
         let job = response.job.unwrap_or_default();

@@ -165,6 +165,7 @@ mod tests {
                 name: "charge".into(),
                 result: codec.seal_result("shop", "order", "a", "7".into()),
                 position: 1,
+                ordered: false,
             }],
             timeline: vec![
                 record("charge", v1::StepType::Function),

@@ -119,6 +119,7 @@ impl JobDefaults {
             unique_until: unique_until.into(),
             unique_hold_for,
             on_conflict: self.on_conflict.map(OnConflict::to_proto).unwrap_or_default().into(),
+            retain_steps: false,
         })
     }
 

@@ -494,6 +494,7 @@ impl WorkerBuilder {
             confirms_starts: true,
             reconnect_grace: Some(duration_to_proto("reconnect_grace", self.reconnect_grace)?),
             resume: None,
+            reports_signals: false,
         };
         Ok(Worker {
             client: self.client,

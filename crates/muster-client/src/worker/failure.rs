@@ -283,7 +283,13 @@ impl JobError {
                 failed_steps: steps.names,
                 ..failed(true, None)
             }),
-            Disposition::Suspended(steps, count) => Outcome::Suspended(v1::Suspended { steps, count }),
+            Disposition::Suspended(steps, count) => Outcome::Suspended(v1::Suspended {
+                steps,
+                count,
+                busy: String::new(),
+                linger: None,
+                recheck_after: None,
+            }),
             Disposition::Cancelled => Outcome::Cancelled(v1::AttemptCancelled {}),
             Disposition::Preempted => Outcome::Preempted(v1::Preempted {}),
             Disposition::Snooze(delay) => Outcome::Snoozed(v1::Snoozed {

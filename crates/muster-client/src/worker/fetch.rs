@@ -103,6 +103,7 @@ impl Client {
             lease_for: optional("lease_for", wanted.lease_for)?,
             name: wanted.name.clone(),
             confirms_starts: false,
+            reports_signals: false,
         };
         // Allow extra time for the cluster to lease the jobs and send the response.
         let time = wanted
@@ -192,6 +193,7 @@ impl Client {
             result: result.into(),
             result_json: None,
             children: all.jobs,
+            read_signals: None,
         };
         let state = self.report_outcome(job, Outcome::Succeeded(done)).await?.state;
         Ok((state != 0).then(|| JobState::from_proto(state)))

@@ -29,7 +29,7 @@ pub(super) fn attempt_finished(context: &Context, outcome: &Outcome) {
         Outcome::Suspended(_) => tracing::debug!(%job, kind, attempt, "job suspended"),
         Outcome::Cancelled(_) => tracing::debug!(%job, kind, attempt, "attempt cancelled"),
         Outcome::Preempted(_) => tracing::debug!(%job, kind, attempt, "attempt handed back"),
-        Outcome::Succeeded(_) => {}
+        Outcome::Succeeded(_) | Outcome::Continued(_) => {}
     }
 }
 

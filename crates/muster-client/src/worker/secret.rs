@@ -44,7 +44,9 @@ pub(super) fn seal(codec: &Codec, owner: (&str, &str), limit_keys: &[String], jo
             error: encrypt(throttled.error),
             ..throttled
         }),
-        other @ (Outcome::Cancelled(_) | Outcome::Preempted(_) | Outcome::Suspended(_)) => other,
+        other @ (Outcome::Cancelled(_) | Outcome::Preempted(_) | Outcome::Suspended(_) | Outcome::Continued(_)) => {
+            other
+        }
     }
 }
 

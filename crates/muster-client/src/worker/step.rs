@@ -279,6 +279,9 @@ impl Context {
             fence: self.fence(),
             step: Some(function_result(name.to_owned(), result)),
             error,
+            after_position: None,
+            duration: None,
+            retried: false,
         };
         let failed = |error: Error| not_kept(name, has_error, &error);
         let client = self.steps().client.with_tenant(self.tenant()).map_err(failed)?;
@@ -293,6 +296,7 @@ pub(super) fn function_result(name: String, result: Bytes) -> v1::Step {
         name,
         result,
         position: 0,
+        ordered: false,
     }
 }
 

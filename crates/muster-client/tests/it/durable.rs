@@ -91,6 +91,7 @@ impl Flow {
             name: (*name).to_owned(),
             result: "null".into(),
             position: 0,
+            ordered: false,
         };
         self.fence += 1;
         self.lines.clear();

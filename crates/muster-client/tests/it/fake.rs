@@ -692,7 +692,10 @@ impl WorkerService for Service {
     async fn keep_step(&self, request: Request<v1::KeepStepRequest>) -> Result<Response<v1::KeepStepResponse>, Status> {
         self.call().await?;
         self.log.lock().unwrap().kept.push(request.into_inner());
-        Ok(Response::new(v1::KeepStepResponse {}))
+        Ok(Response::new(v1::KeepStepResponse {
+            position: 0,
+            steps: Vec::new(),
+        }))
     }
 
     async fn open_steps(

@@ -1,6 +1,4 @@
-//! Completes a job and enqueues its children atomically.
-
-use bytes::Bytes;
+//! Finishes or continues a job, and enqueues its children atomically.
 
 use super::report::Ending;
 use crate::batch::Entrance;
@@ -9,7 +7,7 @@ use crate::core::Core;
 use crate::jobs::job::{JobError, JobSpec, JobState, Origin};
 use crate::level::Feature;
 use crate::memory::Claim;
-use crate::notes::StoredSuccess;
+use crate::notes::Success;
 use crate::protocol::ids::LeaseId;
 use crate::protocol::reply::Refusal;
 
@@ -17,22 +15,19 @@ use crate::protocol::reply::Refusal;
 pub const CHILD_REFUSED: &str = "ChildRefused";
 
 impl Core {
-    /// Ends the current attempt, whose worker reported success with child jobs. Returns the job's resulting state.
-    pub(super) fn succeed_with(
-        &mut self,
-        number: JobRef,
-        result: Bytes,
-        mut children: Vec<JobSpec>,
-        reported: (LeaseId, u64),
-    ) -> JobState {
-        children.retain_mut(|child| self.adopt(number, child));
-        self.update_reservation(number, &children);
-        match self.first_rejected_child(number, &children) {
-            None => self.finish_with(number, children, |core| {
-                core.end_attempt(number, Ending::Succeeded(result), Some(reported))
+    /// Ends the current attempt, whose worker reported a success or a continuation. Returns the job's resulting state.
+    pub(super) fn succeed_with(&mut self, number: JobRef, mut success: Success, reported: (LeaseId, u64)) -> JobState {
+        if success.continuation.is_some() && self.jobs[number].cancel_asked {
+            success.children.clear();
+        }
+        success.children.retain_mut(|child| self.adopt(number, child));
+        self.update_reservation(number, &success.children);
+        match self.first_rejected_child(number, &success) {
+            None => self.apply_success(number, success, |core, ending| {
+                core.end_attempt(number, ending, Some(reported))
             }),
             Some((_, Refusal::MemoryFull(_))) if self.has(Feature::Pacing) && !self.jobs[number].cancel_asked => {
-                self.store_success(number, StoredSuccess { result, children }, reported)
+                self.store_success(number, success, reported)
             }
             Some((at, refusal)) => {
                 let ending = refused(at, &refusal, &self.refusal_text(&refusal));
@@ -41,25 +36,49 @@ impl Core {
         }
     }
 
-    pub(super) fn first_rejected_child(&mut self, parent: JobRef, children: &[JobSpec]) -> Option<(usize, Refusal)> {
+    pub(super) fn first_rejected_child(&mut self, parent: JobRef, success: &Success) -> Option<(usize, Refusal)> {
+        let leaving = success.continuation.is_none().then_some(parent);
         self.as_children_of(parent, Claim::Progress, |core| {
-            core.first_refusal(children, Some(parent))
+            core.first_refusal(&success.children, leaving)
         })
     }
 
-    /// Finishes a job with `finish`, and enqueues its children, which have been admitted.
-    pub(super) fn finish_with(
+    /// Finishes or continues a job with `end`, and enqueues its children, which have been admitted.
+    pub(super) fn apply_success(
         &mut self,
         number: JobRef,
-        children: Vec<JobSpec>,
-        finish: impl FnOnce(&mut Self) -> JobState,
+        success: Success,
+        end: impl FnOnce(&mut Self, Ending) -> JobState,
     ) -> JobState {
         let (tenant, parent) = (self.tenant_of_job(number), self.jobs[number].spec.clone());
-        let multiplies = children.len() > 1;
+        if let Some(read) = &success.read_signals {
+            self.mark_unread_signals(number, read);
+        }
+        let passes_signals = success.continuation.is_none() && self.has_restart(number);
+        if let Some(error) = self.unread_signals_error(number).filter(|_| passes_signals) {
+            let (retryable, retry_after) = (false, 0);
+            return end(
+                self,
+                Ending::Failed {
+                    error,
+                    retryable,
+                    retry_after,
+                },
+            );
+        }
+        let multiplies = success.children.len() > usize::from(success.continuation.is_none());
         // Finish the parent first, because the children may need its quota or its unique key.
-        let state = finish(self);
-        for child in children {
+        let state = end(
+            self,
+            success
+                .continuation
+                .map_or(Ending::Succeeded(success.result), Ending::Continued),
+        );
+        for child in success.children {
             self.with_claim(Claim::Progress, |core| core.enqueue_admitted(child));
+        }
+        if passes_signals {
+            self.pass_on_signals(parent.id);
         }
         if multiplies {
             self.stop_if_overgrown(tenant, &parent);

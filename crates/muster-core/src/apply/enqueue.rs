@@ -17,7 +17,7 @@ use crate::memory::Claim;
 use crate::protocol::hash::{FixedState, fingerprint};
 use crate::protocol::ids::{JobId, Name};
 use crate::protocol::reply::{Enqueued, Refusal, Reply};
-use crate::step::Step;
+use crate::step::{FunctionState, Step};
 use crate::storage::stored_text::worded;
 use crate::tenants::limit::LimitLevel;
 use crate::unique::{OnConflict, Unique, UniqueDecision};
@@ -201,6 +201,10 @@ impl Core {
         if let Some(next) = spec.extras.as_ref().and_then(|extras| extras.on_cancel.as_ref()) {
             next.options.check().map_err(|error| error.within("on_cancel"))?;
         }
+        if let Some(hook) = spec.on_failure() {
+            self.needs(Feature::FailureHooks)?;
+            hook.options.check().map_err(|error| error.within("on_failure"))?;
+        }
         spec.unique().map_or(Ok(()), Unique::check)?;
         spec.extras.as_ref().map_or(Ok(()), |extras| extras.check())?;
         let fingerprint = fingerprint(spec);
@@ -341,7 +345,7 @@ impl Core {
         from: Option<JobId>,
     ) -> Enqueued {
         let now = self.meta.now;
-        let mut steps = self.take_extras(tenant, &mut spec);
+        let (mut steps, function) = self.take_extras(tenant, &mut spec);
         let step_rows = if !steps.is_empty() && self.has(Feature::DurableFunctions) {
             std::mem::take(&mut steps)
         } else {
@@ -390,11 +394,12 @@ impl Core {
                 changed_index: self.entry.index,
                 started_at: 0,
                 run: None,
-                rare: (from.is_some() || awaits_key || !steps.is_empty()).then(|| {
+                rare: (from.is_some() || awaits_key || !steps.is_empty() || function.is_some()).then(|| {
                     Box::new(RareFields {
                         redriven_from: from,
                         steps,
                         awaits_key,
+                        function,
                         ..RareFields::default()
                     })
                 }),
@@ -445,22 +450,22 @@ impl Core {
     }
 
     /// Applies the optional features of a job that is being accepted: adds it to its batch and delivers a retained
-    /// event that it waits for. Returns the steps that it has already completed.
-    fn take_extras(&mut self, tenant: TenantRef, spec: &mut JobSpec) -> Vec<Step> {
+    /// event that it waits for. Returns the steps and the function's state with which it begins.
+    fn take_extras(&mut self, tenant: TenantRef, spec: &mut JobSpec) -> (Vec<Step>, Option<Box<FunctionState>>) {
         let Some(extras) = &mut spec.extras else {
-            return Vec::new();
+            return (Vec::new(), None);
         };
         extras.named = OptionSet::NONE;
         // The event of a redrive or replay was admitted with it.
         if let Some(wait) = &mut extras.wait {
             wait.is_growth = false;
         }
-        let steps = std::mem::take(&mut extras.steps);
+        let inherited = (std::mem::take(&mut extras.steps), extras.function.take());
         let owner = self.tenants[tenant].row.id;
         self.join_batch(owner, spec);
         self.waits.deliver_retained(owner, spec, self.meta.now);
         spec.extras.take_if(|extras| **extras == JobExtras::default());
-        steps
+        inherited
     }
 
     /// Returns the table position of the job's ordering key, creating the entry if necessary, or `NO_ORDER` if the job

@@ -12,15 +12,18 @@ use crate::jobs::finish::LastReport;
 use crate::jobs::job::{JobError, JobState};
 use crate::jobs::prefetch::PREFETCH_GROUP;
 use crate::level::Feature;
+use crate::notes::Success;
 use crate::protocol::command::{AttemptOutcome, AttemptReport};
 use crate::protocol::hash;
 use crate::protocol::ids::{LeaseId, LogIndex, Millis, Name, NodeId, SessionId};
 use crate::protocol::reply::{Refusal, Reply, ReportReply};
-use crate::step::StepId;
+use crate::step::{Activity, Continuation, StepId};
 
 /// The way in which an attempt ended, whether the worker reported it or the state machine determined it.
 pub(crate) enum Ending {
     Succeeded(Bytes),
+    /// The attempt succeeded, and the job's next generation begins.
+    Continued(Box<Continuation>),
     /// The attempt succeeded, but the job cannot finish until there is memory for its children.
     SuccessStored,
     Failed {
@@ -40,6 +43,7 @@ pub(crate) enum Ending {
     Suspended {
         steps: Vec<StepId>,
         count: u32,
+        activity: Option<Box<Activity>>,
         /// The log index at which the attempt was leased.
         leased: LogIndex,
     },
@@ -84,7 +88,9 @@ impl Ending {
     /// reported the outcome.
     fn to_stored(&self, reported: bool, cancel_asked: bool) -> (AttemptEnd, JobError) {
         match self {
-            Self::Succeeded(_) | Self::SuccessStored => (AttemptEnd::Succeeded, JobError::default()),
+            Self::Succeeded(_) | Self::Continued(_) | Self::SuccessStored => {
+                (AttemptEnd::Succeeded, JobError::default())
+            }
             Self::Failed { error, .. } if reported => (AttemptEnd::Failed, error.clone()),
             Self::Failed { .. } => (AttemptEnd::TimedOut, JobError::default()),
             Self::Preempted if reported => (AttemptEnd::HandedBack, JobError::default()),
@@ -212,13 +218,17 @@ impl Core {
             retry_after,
         };
         let ending = match outcome {
-            AttemptOutcome::Succeeded { result } => {
+            AttemptOutcome::Succeeded { result } if self.jobs[number].function().is_none() => {
                 self.update_reservation(number, &[]);
                 Ending::Succeeded(result)
             }
-            AttemptOutcome::SucceededWith { result, children } => {
-                return self.succeed_with(number, result, children, reported);
+            AttemptOutcome::Succeeded { result } => {
+                return self.succeed_with(number, Success::new(result, Vec::new()), reported);
             }
+            AttemptOutcome::SucceededWith { result, children } => {
+                return self.succeed_with(number, Success::new(result, children), reported);
+            }
+            AttemptOutcome::Completed(success) => return self.succeed_with(number, *success, reported),
             AttemptOutcome::Failed {
                 error,
                 retryable,
@@ -233,14 +243,17 @@ impl Core {
             AttemptOutcome::Throttled { key, retry_after, why } => Ending::Throttled(key, retry_after, why),
             AttemptOutcome::Cancelled => Ending::Cancelled,
             AttemptOutcome::Crashed { error } => Ending::Crashed(Crash::ProcessLost(error)),
-            AttemptOutcome::Suspended { steps, count } => match self.check_suspension(number, &steps, count) {
-                Ok(()) => Ending::Suspended {
-                    steps,
-                    count,
-                    leased: reported.0.index,
-                },
-                Err(error) => failed(error, true, 0),
-            },
+            AttemptOutcome::Suspended { steps, count, activity } => {
+                match self.check_suspension(number, &steps, count) {
+                    Ok(()) => Ending::Suspended {
+                        steps,
+                        count,
+                        activity,
+                        leased: reported.0.index,
+                    },
+                    Err(error) => failed(error, true, 0),
+                }
+            }
         };
         self.end_attempt(number, ending, Some(reported))
     }
@@ -268,6 +281,7 @@ impl Core {
         let learn = matches!(
             ending,
             Ending::Succeeded(_)
+                | Ending::Continued(_)
                 | Ending::SuccessStored
                 | Ending::Failed { .. }
                 | Ending::Cancelled
@@ -315,6 +329,8 @@ impl Core {
                 self.end_job(number, JobState::Succeeded, result, reported);
                 JobState::Succeeded
             }
+            Ending::Continued(_) if self.jobs[number].cancel_asked => self.end_stopped_job(number),
+            Ending::Continued(next) => self.continue_job(number, *next),
             Ending::SuccessStored => self.defer_success(number),
             Ending::Failed {
                 error,
@@ -326,18 +342,26 @@ impl Core {
             Ending::Cancelled if !self.has(Feature::CancelledOutcome) || !self.jobs[number].cancel_asked => {
                 self.failed(number, unrequested_cancel_error(), true, 0)
             }
-            Ending::Cancelled | Ending::GraceOver => {
-                let state = self.stopped_state(number);
-                self.end_job(number, state, Bytes::new(), None);
-                state
-            }
+            Ending::Cancelled | Ending::GraceOver => self.end_stopped_job(number),
             Ending::Crashed(crash) => self.crashed(number, crash),
-            Ending::Suspended { steps, count, leased } => self.suspend_job(number, &steps, count, leased),
+            Ending::Suspended {
+                steps,
+                count,
+                activity,
+                leased,
+            } => self.suspend_job(number, (&steps, count), activity, leased),
             Ending::Preempted => self.preempted(number),
             Ending::VisibilityExpired => self.return_message(number),
             Ending::Snoozed(delay, why) => self.snoozed(number, delay, why),
             Ending::Throttled(key, retry_after, why) => self.throttled(number, &key, retry_after, why),
         }
+    }
+
+    /// Finishes a job that was asked to stop and did not succeed, and returns its final state.
+    pub(crate) fn end_stopped_job(&mut self, number: JobRef) -> JobState {
+        let state = self.stopped_state(number);
+        self.end_job(number, state, Bytes::new(), None);
+        state
     }
 
     fn failed(&mut self, number: JobRef, error: JobError, retryable: bool, retry_after: Millis) -> JobState {

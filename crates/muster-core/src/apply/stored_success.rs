@@ -9,7 +9,7 @@ use crate::core::Core;
 use crate::dispatch::Lane;
 use crate::jobs::job::JobState;
 use crate::memory::STORED_SUCCESS;
-use crate::notes::StoredSuccess;
+use crate::notes::Success;
 use crate::protocol::hash::digest;
 use crate::protocol::ids::{LeaseId, Millis};
 use crate::protocol::reply::Refusal;
@@ -21,12 +21,7 @@ const BYTES_PER_MILLISECOND: u64 = 512;
 
 impl Core {
     /// Ends the current attempt as a success, but leaves the job unfinished.
-    pub(super) fn store_success(
-        &mut self,
-        number: JobRef,
-        success: StoredSuccess,
-        reported: (LeaseId, u64),
-    ) -> JobState {
+    pub(super) fn store_success(&mut self, number: JobRef, success: Success, reported: (LeaseId, u64)) -> JobState {
         let (tenant, id) = (self.tenant_of_job(number), self.jobs[number].spec.id);
         self.jobs[number].rare();
         self.notes.put_success(id, success);
@@ -100,11 +95,11 @@ impl Core {
         self.count_move(number);
         self.load_steps(number);
         let id = self.jobs[number].spec.id;
-        let Some(StoredSuccess { result, mut children }) = self.notes.success(id).cloned() else {
+        let Some(mut success) = self.notes.success(id).cloned() else {
             return false;
         };
-        children.retain_mut(|child| self.adopt(number, child));
-        match self.first_rejected_child(number, &children) {
+        success.children.retain_mut(|child| self.adopt(number, child));
+        match self.first_rejected_child(number, &success) {
             Some((_, Refusal::MemoryFull(_))) => {
                 self.defer_success(number);
                 return false;
@@ -116,9 +111,11 @@ impl Core {
                 self.after_attempt(number, refused(at, &refusal, &self.refusal_text(&refusal)), None);
             }
             None => {
-                self.finish_with(number, children, |core| {
-                    core.after_attempt(number, Ending::Succeeded(result), None)
-                });
+                let state =
+                    self.apply_success(number, success, |core, ending| core.after_attempt(number, ending, None));
+                if !state.is_terminal() {
+                    self.add_deadline(number);
+                }
             }
         }
         true

@@ -124,6 +124,7 @@ impl Core {
             TimerKind::Fleet => self.dispatch.forget_fleet(timer.order, &mut self.timers),
             TimerKind::Timeout => self.time_out(number),
             TimerKind::Event => self.event_timed_out(number),
+            TimerKind::Recheck => self.recheck(number),
         }
     }
 

@@ -108,6 +108,8 @@ fn reason(refusal: &Refusal) -> &'static str {
         Refusal::Deadlock { .. } => "DEADLOCK",
         Refusal::JobFinished { .. } => "JOB_FINISHED",
         Refusal::SignalConflict(_) => "SIGNAL_CONFLICT",
+        Refusal::HolderStopping(_) => "HOLDER_STOPPING",
+        Refusal::MailboxFull { .. } => "MAILBOX_FULL",
         Refusal::Cluster(refusal) => cluster_reason(refusal),
     }
 }

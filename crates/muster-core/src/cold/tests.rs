@@ -427,6 +427,7 @@ fn store_with_every_kind_of_entry() -> Arc<MemoryColdStore> {
             name: "charge".into(),
             ..Step::default()
         },
+        after: None,
     })));
     bed.end(3, failed(false, 0));
     bed.end(4, failed(true, 0));

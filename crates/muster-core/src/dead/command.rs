@@ -49,6 +49,8 @@ pub struct Redrive {
     pub replay: bool,
     /// Whether a replay includes the jobs that a newer job with the same unique key would supersede.
     pub include_older: bool,
+    /// Whether to redrive the jobs whose `on_failure` job may have undone their steps.
+    pub keep_steps: bool,
 }
 
 impl Redrive {

@@ -21,7 +21,8 @@ use crate::check::holds;
 use crate::collections::refs::TenantRef;
 use crate::core::Core;
 use crate::history::{Removed, Revived};
-use crate::jobs::job::{JobError, JobSpec};
+use crate::jobs::job::{JobError, JobRow, JobSpec};
+use crate::level::Feature;
 use crate::protocol::ids::{JobId, Timestamp};
 use crate::storage::rows::Rows;
 
@@ -49,20 +50,36 @@ pub(crate) struct Dead {
 }
 
 /// Returns the id of the group of dead jobs that have this `kind`, and the same class and normalised message as
-/// `error`.
-fn group_of(kind: &str, error: &JobError) -> GroupId {
-    let parts = [kind, &error.class, &common_message(&error.message)];
-    let hash = parts
-        .iter()
-        .fold(GROUPING_VERSION, |seed, part| xxh3_64_with_seed(part.as_bytes(), seed));
+/// `error`. Children whose failures were passed to their parents form separate groups.
+fn group_of(kind: &str, error: &JobError, is_child: bool) -> GroupId {
+    let message = common_message(&error.message);
+    let parts = [kind, &error.class, &message]
+        .into_iter()
+        .chain(is_child.then_some("child"));
+    let hash = parts.fold(GROUPING_VERSION, |seed, part| xxh3_64_with_seed(part.as_bytes(), seed));
     hash.max(OTHER_GROUP + 1)
+}
+
+impl JobRow {
+    /// Returns whether the job is in a group of dead children whose failures were passed to their parents.
+    pub fn is_in_group_of_children(&self) -> bool {
+        let of_children = || {
+            group_of(
+                &self.spec.kind,
+                self.error.as_ref().unwrap_or(&JobError::default()),
+                true,
+            )
+        };
+        self.spec.owning_parent().is_some() && self.group == of_children()
+    }
 }
 
 impl Core {
     /// Returns the group, by kind and error, of a job that has just become dead, and counts the group towards its
     /// tenant's daily limit.
     pub(crate) fn group_dead(&mut self, tenant: TenantRef, spec: &JobSpec, error: Option<&JobError>) -> GroupId {
-        let group = group_of(&spec.kind, error.unwrap_or(&JobError::default()));
+        let is_child = spec.owning_parent().is_some() && self.has(Feature::ChildGroups);
+        let group = group_of(&spec.kind, error.unwrap_or(&JobError::default()), is_child);
         let (tenant, day) = (self.tenants[tenant].row.id, self.meta.now / DAY);
         let today = self.dead.groups.get(&tenant).filter(|row| row.day == day);
         let known = today.map_or(&[][..], |row| &row.groups);

@@ -221,6 +221,7 @@ mod tests {
             payload: None,
             replay: false,
             include_older: false,
+            keep_steps: false,
         };
         bed.one(DeadCommand::Redrive(Box::new(redrive)).into())
     }

@@ -42,6 +42,12 @@ impl Core {
             .map(|row| &row.name)
     }
 
+    /// Returns whether a job retains the results of its steps when it succeeds.
+    pub(crate) fn retains_steps(&self, tenant: TenantId, spec: &JobSpec) -> bool {
+        let of = |level, name| self.defaults(tenant, level, name)?.retain_steps;
+        of(LimitLevel::Kind, &spec.kind).or(of(LimitLevel::Queue, &spec.queue)) == Some(true)
+    }
+
     /// Fills in the options that a job leaves unspecified from the defaults of its kind and queue. Idempotent.
     pub(crate) fn apply_defaults(&self, spec: &mut JobSpec) {
         if self.defaults.len() == 0 {

@@ -63,6 +63,7 @@ options! {
     ON_CONFLICT on_conflict 10;
     HEARTBEAT_TIMEOUT heartbeat_timeout 11;
     DEADLINE deadline 12;
+    RETAIN_STEPS retain_steps 13;
 }
 
 impl OptionSet {
@@ -149,6 +150,8 @@ pub struct JobDefaults {
     pub heartbeat_timeout: Option<Millis>,
     /// The maximum lifetime of a job, measured from its acceptance.
     pub deadline: Option<Millis>,
+    /// Whether a succeeded job retains the results of its steps. It applies when the job finishes.
+    pub retain_steps: Option<bool>,
 }
 
 impl JobDefaults {

@@ -13,6 +13,7 @@ use crate::core::Core;
 use crate::jobs::job::JobState;
 use crate::jobs::live::Run;
 use crate::jobs::prefetch::PREFETCH_GROUP;
+use crate::level::Feature;
 use crate::protocol::command::WorkerClass;
 use crate::protocol::ids::LeaseId;
 use crate::protocol::reply::{Assignment, Event};
@@ -262,9 +263,9 @@ impl Core {
         }
         let job = &self.jobs[number];
         if job.rare.is_some() {
-            let id = job.spec.id;
+            let (id, resumes) = (job.spec.id, job.suspensions() > 0 && self.has(Feature::Rechecks));
             self.load_steps(number);
-            self.notes.begin_attempt(id);
+            self.notes.begin_attempt(id, resumes);
             self.recharge(number);
         }
         let assignment = self.assignment(number).map(Box::new);
@@ -290,6 +291,8 @@ impl Core {
             suspensions: job.suspensions(),
             parents: self.parents_of(&job.spec),
             precaution: job.precaution(),
+            function: rare.and_then(|rare| rare.function.clone()),
+            level: self.level(),
         })
     }
 }

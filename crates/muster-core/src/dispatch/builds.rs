@@ -26,6 +26,9 @@ impl Core {
         let Some(rollout) = self.rollout_of(lane) else {
             return self.matching_classes(lane).collect();
         };
+        if rollout.holds(lane.canary) {
+            return Classes::new();
+        }
         let classes = &self.dispatch.classes;
         let candidates: Classes = self.rollout_candidates(lane).collect();
         if candidates.is_empty() {
@@ -197,7 +200,12 @@ impl Core {
                 continue;
             };
             let lane = &self.dispatch.lanes[job.lane];
-            let mark = self.rollout_of(lane).map_or(0, |rollout| rollout.mark(job));
+            let has_steps = job.rare.is_some() && self.steps.has_steps(job.spec.id);
+            let mark = match self.rollout_of(lane) {
+                Some(rollout) if has_steps && self.has(Feature::StepsKeepRolloutSide) => rollout.mark_with_steps(job),
+                Some(rollout) => rollout.mark(job),
+                None => 0,
+            };
             if mark != lane.canary && lane.shortage().is_none() {
                 self.move_to_marked_lane(number, mark);
             }

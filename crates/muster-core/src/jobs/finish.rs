@@ -58,6 +58,9 @@ impl Core {
             self.schedule_on_cancel_job(&job);
         }
         let mut row = self.final_row(tenant, &job, report);
+        if job.spec.extras.is_some() {
+            self.schedule_failure_hook(&row);
+        }
         let group = if self.has(Feature::DeadGroups) { row.group } else { 0 };
         self.effects
             .job(id, state, job.attempts, xxhash_rust::xxh3::xxh3_64(&result) ^ group);

@@ -16,7 +16,7 @@ use crate::notes::{AttemptLog, Progress};
 use crate::protocol::ids::{JobId, LeaseId, LogIndex, Millis, Name, NodeId, SessionId, TenantId, Timestamp};
 use crate::protocol::query::Acceptance;
 use crate::sqs::SqsMessage;
-use crate::step::Step;
+use crate::step::{FunctionState, Step};
 use crate::suspect::Suspect;
 use crate::tenants::limit::JobLimits;
 use crate::unique::Unique;
@@ -249,7 +249,7 @@ pub enum Origin {
     Api,
     /// The redrive of a dead job.
     Redrive,
-    /// The cancellation of another job, which specified this job as its `on_cancel` job.
+    /// Another job did not succeed, and specified this job as its `on_cancel` or `on_failure` job.
     Cancel,
     /// A cron or interval schedule created the job.
     Schedule,
@@ -320,7 +320,7 @@ pub struct JobExtras {
     /// The job to enqueue if this job is cancelled, in the same log entry. It belongs to the same tenant and cannot
     /// have an `on_cancel` job itself.
     pub on_cancel: Option<Box<JobSpec>>,
-    /// The job that created this one, as its child or as its `on_cancel` job.
+    /// The job that created this one, as its child, its successor or one of its hooks.
     pub parent: Option<JobId>,
     /// The saved steps of the handler that are already complete before the first attempt, such as the steps that a
     /// redrive inherits. They are moved out of the specification when the job is accepted.
@@ -361,6 +361,18 @@ pub struct JobExtras {
     pub detached: bool,
     /// The fields of a job that was sent through the SQS API.
     pub sqs: Option<Box<SqsMessage>>,
+    /// The job to enqueue if this job becomes dead or expires, or is cancelled and has no `on_cancel` job. It has no id
+    /// yet, and no hooks of its own.
+    pub on_failure: Option<Box<JobSpec>>,
+    /// The state with which the job's durable function begins. Like `steps`, it is moved out when the job is accepted.
+    pub function: Option<Box<FunctionState>>,
+}
+
+impl JobExtras {
+    /// Returns the job's *hooks*: its `on_cancel` job and its `on_failure` job.
+    pub fn hooks(&self) -> impl Iterator<Item = &JobSpec> {
+        self.on_cancel.iter().chain(&self.on_failure).map(|hook| &**hook)
+    }
 }
 
 impl From<Unique> for JobExtras {
@@ -516,7 +528,7 @@ pub struct JobRow {
     pub past: Attempts,
     /// The end of the cancellation grace period, when the job loses its lease; 0 if there is none.
     pub cancel_until: Timestamp,
-    /// The job's steps and signals, in the order in which they were recorded. A succeeded job keeps no results. Steps
+    /// The job's steps and signals, in the order in which they were recorded. A succeeded job usually has no results. Steps
     /// that have rows of their own are included only when a single job is queried and for finished jobs.
     pub steps: Vec<Step>,
     /// Whether the job is waiting for the job that currently holds its unique key, and will take the key next.
@@ -546,6 +558,8 @@ pub struct JobRow {
     pub suspensions: u32,
     /// The number of steps that must still complete before the job resumes; 0 if it is not suspended.
     pub awaited_steps: u32,
+    /// The state of the job's durable function, apart from its steps.
+    pub function: Option<Box<FunctionState>>,
 }
 
 /// Consecutive attempts that ended without a result, because the worker returned the job, postponed it or disappeared.

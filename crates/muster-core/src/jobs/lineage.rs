@@ -42,6 +42,12 @@ impl JobId {
         self.derive_id(0xd6e8_feb8_6659_fd93_a5a3_5648_95b9_41cb)
     }
 
+    /// Returns the id of this job's `on_failure` job.
+    #[must_use]
+    pub fn failure_hook(self) -> Self {
+        self.scattered().scattered()
+    }
+
     /// Returns the id for a job that the state machine creates itself. `entry` identifies the log entry, and `seed`
     /// identifies the job within that entry.
     pub(crate) fn made_in(entry: u64, seed: u64) -> Self {
@@ -55,7 +61,7 @@ impl JobId {
     }
 
     /// Returns a hashed id that is unrelated to this id and to the ids of its redrives.
-    fn scattered(self) -> Self {
+    pub(crate) fn scattered(self) -> Self {
         Self(xxhash_rust::xxh3::xxh3_128(&self.0.to_le_bytes())).derive_id(1)
     }
 
@@ -141,6 +147,9 @@ impl JobRow {
         if !self.steps.is_empty() && self.state != JobState::Succeeded {
             extras.get_or_insert_default().steps.clone_from(&self.steps);
         }
+        if let Some(function) = self.function_for_redrive() {
+            extras.get_or_insert_default().function = Some(function);
+        }
         // Only the first redrive inherits the position in the ordering key; further ones under other ids are copies.
         if Feature::RedriveKeepsOrder.is_active_at(level) && self.spec.ordering.is_some() && self.redriven_as.is_none()
         {
@@ -171,6 +180,7 @@ impl JobRow {
         let original = self.spec.extras.as_deref().cloned().unwrap_or_default();
         let mut extras = JobExtras {
             on_cancel: original.on_cancel,
+            on_failure: original.on_failure,
             unique: original.unique.map(|unique| Unique {
                 on_conflict: OnConflict::Reject,
                 max_wait: 0,

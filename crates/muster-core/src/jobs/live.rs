@@ -11,7 +11,7 @@ use crate::jobs::job::{JobError, JobRow, JobSpec, JobState, Lease, Returned, Sta
 use crate::jobs::timer::{Timer, TimerKind};
 use crate::protocol::ids::{JobId, LeaseId, LogIndex, Millis, SessionId, TenantId, Timestamp};
 use crate::protocol::query::Acceptance;
-use crate::step::Step;
+use crate::step::{FunctionState, Step};
 use crate::suspect::Suspect;
 
 #[derive(Debug)]
@@ -95,6 +95,7 @@ pub(crate) struct RareFields {
     pub(crate) suspensions: u32,
     /// The number of steps that must still complete before the job resumes; 0 if it is not suspended.
     pub(crate) awaited_steps: u32,
+    pub(crate) function: Option<Box<FunctionState>>,
     /// The size of the errors, attempts, notes and steps with which the job is counted in the backlog.
     pub(crate) charged_growth: u64,
     /// The part of `charged_growth` that nodes can evict although the job is pinned.
@@ -126,6 +127,7 @@ impl Job {
             suspect: row.suspect,
             suspensions: row.suspensions,
             awaited_steps: row.awaited_steps,
+            function: row.function,
             charged_growth: 0,
             charged_saved_work: 0,
         };
@@ -206,7 +208,7 @@ impl Job {
             .rare
             .as_ref()
             .is_some_and(|rare| rare.returned.is_some() && rare.suspensions == 0);
-        let counts = returned && self.failures == 0 && expires_in != 0;
+        let counts = returned && self.failures == 0 && expires_in != 0 && self.generation() == 0;
         counts.then(|| self.spec.available_at.saturating_add(expires_in))
     }
 
@@ -218,6 +220,9 @@ impl Job {
                 None => (self.available_at, TimerKind::Due),
             },
             JobState::Blocked if self.cancel_asked => return None,
+            JobState::Blocked if let Some(function) = self.function().filter(|function| function.recheck_at != 0) => {
+                (function.recheck_at, TimerKind::Recheck)
+            }
             JobState::Blocked if self.awaits_event() => (self.waits_until()?, TimerKind::Event),
             JobState::Available | JobState::Blocked => (self.expires_at()?, TimerKind::Expiry),
             JobState::Running => (self.lease_ends(), TimerKind::Timeout),
@@ -305,6 +310,7 @@ impl Job {
             suspect: rare.suspect,
             suspensions: rare.suspensions,
             awaited_steps: rare.awaited_steps,
+            function: rare.function,
         }
     }
 }

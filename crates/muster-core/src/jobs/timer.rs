@@ -28,6 +28,8 @@ pub(crate) enum TimerKind {
     Fleet,
     /// A job's wait for an event times out.
     Event,
+    /// A provisionally suspended job runs again.
+    Recheck,
 }
 
 /// A timer for a job or a fleet of workers. `order` is the job's sequence number or the fleet's id, and is unique among

@@ -90,6 +90,7 @@ fn signals_cannot_grow_a_backlog_beyond_its_limit() {
             name: "go".into(),
             id: id.into(),
             payload,
+            history_searched: 0,
         };
         is_backlog_full(&bed.one(StepCommand::Signal(signal).into()))
     };

@@ -261,6 +261,7 @@ fn steps_and_checkpoints_do_not_grow_once_memory_is_exhausted() {
         job,
         lease,
         step,
+        after: None,
     })));
     assert!(matches!(reply, Reply::Refused(Refusal::MemoryFull(_))), "{reply:?}");
     let notes = vec![Note {

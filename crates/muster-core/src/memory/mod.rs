@@ -112,13 +112,13 @@ impl JobSpec {
         let Some(extras) = &self.extras else {
             return plain;
         };
-        let on_cancel = extras.on_cancel.as_ref().map_or(0, |next| next.memory() - next.bytes());
+        let hooks: u64 = extras.hooks().map(|hook| hook.memory() - hook.bytes()).sum();
         let unique = if self.unique().is_some() { UNIQUE_KEY_MEMORY } else { 0 };
         let member = if self.member().is_some() { MEMBER_MEMORY } else { 0 };
         let related = if self.is_related() { RELATED_MEMORY } else { 0 };
         let wait = if self.wait().is_some() { WAIT_MEMORY } else { 0 };
         let message = extras.sqs.as_ref().map_or(0, |message| message.overhead());
-        plain + on_cancel + unique + member + related + wait + message
+        plain + hooks + unique + member + related + wait + message
     }
 
     /// Returns the memory usage that this job would have if it had a parent. A finishing job may always create one
@@ -147,6 +147,7 @@ impl Job {
             .chain(rare.returned.as_ref().map(|returned| &returned.why));
         let texts: usize = errors.map(JobError::bytes).sum();
         let steps: usize = rare.steps.iter().map(Step::inline_memory).sum();
-        (texts + rare.past.memory() + steps) as u64
+        let function = rare.function.as_ref().map_or(0, |function| function.memory());
+        (texts + rare.past.memory() + steps) as u64 + function
     }
 }

@@ -92,15 +92,17 @@ impl Core {
 
     fn store_progress(&mut self, number: JobRef, said_at: Timestamp, progress: Progress) {
         let (now, job) = (self.meta.now, self.jobs[number].spec.id);
-        let before = self.notes.progress.get(&job);
+        let stored = self.notes.progress.get(&job);
+        let is_inherited = stored.is_some_and(|row| row.said_at == 0) && self.has(Feature::Rechecks);
+        let before = stored.filter(|_| !is_inherited);
         if before.is_some_and(|before| before.said_at > said_at || before.progress.done > progress.done) {
             return;
         }
         let (first_done, first_at) = match before {
             Some(before) => (before.first_done, before.first_at),
-            // An attempt that resumes from a checkpoint did not do the work so far itself, so measure its rate from
-            // here.
-            None if !self.notes.checkpoint(job).is_empty() => (progress.done, now),
+            // An attempt that resumes from a checkpoint or a suspension did not do the work so far itself, so measure
+            // its rate from here.
+            None if is_inherited || !self.notes.checkpoint(job).is_empty() => (progress.done, now),
             None => (0, self.jobs[number].started_at),
         };
         self.jobs[number].rare();

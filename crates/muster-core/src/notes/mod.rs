@@ -17,7 +17,7 @@ use bytes::Bytes;
 pub use command::{Note, NoteReply, Progress};
 pub(crate) use job_notes::JobNotes;
 pub use log::{AttemptLog, JobLogRow, LOG_BYTES_MAX, Log, LogLine, NewLines};
-pub use row::{JobCheckpointRow, SaidRow, StoredSuccess};
+pub use row::{JobCheckpointRow, SaidRow, Success};
 
 /// The memory overhead of a row of notes, in bytes.
 const ROW_MEMORY: u64 = 192;
@@ -67,10 +67,14 @@ impl Notes {
         self.progress.insert(row);
     }
 
-    /// Clears a job's progress for a new attempt, but keeps its checkpoint. The checkpoint's timestamp and number are
-    /// reset, so that any checkpoint of the new attempt replaces it.
-    pub(crate) fn begin_attempt(&mut self, job: JobId) {
-        self.forget_progress(job);
+    /// Prepares a job's notes for a new attempt. The checkpoint is kept, and so is the progress if the attempt `resumes` a
+    /// durable function. Their timestamps and numbers are reset, so that any note of the new attempt replaces them.
+    pub(crate) fn begin_attempt(&mut self, job: JobId, resumes: bool) {
+        if resumes {
+            self.progress.change(&job, |row| row.said_at = 0);
+        } else {
+            self.forget_progress(job);
+        }
         self.checkpoints.change(&job, |row| {
             row.said_at = 0;
             row.sequence = 0;
@@ -96,7 +100,7 @@ impl Notes {
     }
 
     /// Adds a success to the job's checkpoint, which must be resident.
-    pub(crate) fn put_success(&mut self, job: JobId, success: StoredSuccess) {
+    pub(crate) fn put_success(&mut self, job: JobId, success: Success) {
         self.set_checkpoint(JobCheckpointRow {
             job,
             said_at: 0,
@@ -106,7 +110,7 @@ impl Notes {
         });
     }
 
-    pub(crate) fn success(&self, job: JobId) -> Option<&StoredSuccess> {
+    pub(crate) fn success(&self, job: JobId) -> Option<&Success> {
         self.checkpoints.get(&job)?.success.as_deref()
     }
 

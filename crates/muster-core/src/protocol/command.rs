@@ -21,13 +21,14 @@ use crate::long_running::{Detachment, LeaseCommand};
 use crate::manual_actions::OperateCommand;
 use crate::memory::MemoryBudget;
 use crate::notes::Note;
+use crate::notes::Success;
 use crate::protocol::hash;
 use crate::protocol::ids::{JobId, LeaseId, LogIndex, Millis, Name, NodeId, RequestId, SessionId, Timestamp};
 use crate::protocol::settings::SettingsCommand;
 use crate::rollout::RolloutCommand;
 use crate::schedule::ScheduleCommand;
 use crate::sqs::{HandleRequests, SqsCommand};
-use crate::step::{StepCommand, StepId, StepReport};
+use crate::step::{Activity, StepCommand, StepId, StepReport};
 use crate::tenancy::TenancyCommand;
 use crate::tenants::limit::{LimitRule, LimitSelector, RateLimit};
 use crate::tenants::quota::Quota;
@@ -451,6 +452,8 @@ pub enum AttemptOutcome {
         steps: Vec<StepId>,
         /// The number of steps that must complete, from 1 to the length of `steps`.
         count: u32,
+        /// The handler's work outside steps, if the worker reported any. Requires [`crate::Feature::Rechecks`].
+        activity: Option<Box<Activity>>,
     },
     /// The handler did not handle the failure of some steps. The job becomes dead, and a redrive runs those steps
     /// again. Requires [`crate::Feature::DurableFunctions`].
@@ -460,6 +463,9 @@ pub enum AttemptOutcome {
         /// The names of the failed steps.
         steps: Vec<Name>,
     },
+    /// Like `SucceededWith`, for a handler that reports the signals that it has read, or continues its job. Requires
+    /// [`crate::Feature::Mailboxes`].
+    Completed(Box<Success>),
 }
 
 /// The replicated description of a worker session.

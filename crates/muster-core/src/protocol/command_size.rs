@@ -10,7 +10,7 @@ use crate::manual_actions::OperateCommand;
 use crate::notes::Note;
 use crate::protocol::command::{AttemptOutcome, Command, SessionSpec};
 use crate::protocol::ids::Name;
-use crate::step::Step;
+use crate::step::{Step, StepId};
 
 /// The estimated fixed size in bytes of an encoded command, and of each attempt outcome in a report.
 const BASE_BYTES: usize = 48;
@@ -172,7 +172,14 @@ impl AttemptOutcome {
                 Self::Succeeded { result } => result.len(),
                 Self::Failed { error, .. } | Self::Crashed { error } => error.bytes(),
                 Self::Snoozed { why, .. } | Self::Throttled { why, .. } => why.details.len(),
-                Self::Suspended { steps, .. } => steps.iter().map(|step| step.name.len() + 4).sum(),
+                Self::Suspended { steps, activity, .. } => {
+                    ids_bytes(steps) + activity.as_ref().map_or(0, |activity| activity.busy.len())
+                }
+                Self::Completed(success) => {
+                    let read = success.read_signals.as_deref().map_or(0, ids_bytes);
+                    let next = success.continuation.as_ref().map_or(0, |next| next.bytes());
+                    success.result.len() + success.children.iter().map(spec_bytes).sum::<usize>() + read + next
+                }
                 Self::StepsFailed { error, steps } => {
                     error.bytes() + steps.iter().map(|name| name.len()).sum::<usize>()
                 }
@@ -211,7 +218,11 @@ fn spec_bytes(spec: &JobSpec) -> usize {
             .as_ref()
             .map_or(0, |wait| ID_BYTES + wait.name.len() + wait.bytes());
         let message = extras.sqs.as_ref().map_or(0, |message| BASE_BYTES + message.bytes());
-        steps + member + batch + wait + message + extras.on_cancel.as_ref().map_or(0, |spec| spec_bytes(spec))
+        let restart = extras
+            .function
+            .as_ref()
+            .and_then(|function| function.restart.as_deref());
+        steps + member + batch + wait + message + extras.hooks().chain(restart).map(spec_bytes).sum::<usize>()
     });
     150 + extras
         + spec.payload.data.len()
@@ -221,6 +232,10 @@ fn spec_bytes(spec: &JobSpec) -> usize {
         + pairs_bytes(&spec.metadata)
         + pairs_bytes(&options.required_labels)
         + pairs_bytes(&options.preferred_labels)
+}
+
+fn ids_bytes(steps: &[StepId]) -> usize {
+    steps.iter().map(|step| step.name.len() + 4).sum()
 }
 
 fn pairs_bytes(pairs: &[(Name, Name)]) -> usize {

@@ -86,6 +86,9 @@ pub enum RolloutRule {
     /// The jobs routed to the stable build wait for its workers until this time, before they fall back to the new
     /// build.
     AwaitsStableBuild(Timestamp),
+    /// The jobs have stored steps on the new build and have one attempt left, so they wait until the rollout is promoted or
+    /// rolled back.
+    AwaitsDecision,
 }
 
 /// A reason why a job cannot start.
@@ -143,6 +146,8 @@ pub enum WaitReason {
     },
     /// The job's tenant has no space for it to start.
     Shortage(Shortage),
+    /// The job waits until the rollout of this build is promoted or rolled back ([`RolloutRule::AwaitsDecision`]).
+    Rollout(Name),
 }
 
 /// Describes the unique key that a job is waiting for, and the job that currently holds it.

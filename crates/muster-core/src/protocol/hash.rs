@@ -49,7 +49,11 @@ pub(crate) fn report(outcome: &AttemptOutcome) -> u64 {
         AttemptOutcome::Snoozed { delay, why } => failure(6, why, *delay),
         AttemptOutcome::Throttled { key, retry_after, why } => failure(7, why, *retry_after) ^ text(key),
         AttemptOutcome::Crashed { error } => failure(8, error, 0),
-        AttemptOutcome::Suspended { steps, count } => digest(&(steps, count)),
+        AttemptOutcome::Completed(success) => match &success.continuation {
+            None => xxh3_64_with_seed(&success.result, 1),
+            Some(next) => xxh3_64_with_seed(&next.payload.data, 10),
+        },
+        AttemptOutcome::Suspended { steps, count, .. } => digest(&(steps, count)),
         AttemptOutcome::StepsFailed { error, .. } => failure(9, error, 0),
     };
     digest.max(1)
@@ -136,6 +140,7 @@ pub(crate) enum Effect {
     StartConfirmed,
     SqsQueueSet,
     RetentionExtended,
+    Recheck,
 }
 
 impl Effects {

@@ -265,13 +265,15 @@ pub struct JobFilter {
     pub origin: Option<Origin>,
     /// Only jobs that finished at or before this log index; 0 means no limit.
     pub as_of: LogIndex,
-    /// Only jobs with this idempotency key. This and the next two fields are used only to list jobs, and are never
+    /// Only jobs with this idempotency key. This and the following fields are used only to list jobs, and are never
     /// stored.
     pub idempotency_key: Option<Name>,
     /// Only jobs with this unique key.
     pub unique_key: Option<Name>,
     /// Only jobs whose id ends in these hexadecimal digits, given as their value and their number of bits.
     pub id_suffix: Option<(u64, u32)>,
+    /// Only finished jobs with unread signals that no other job has received.
+    pub unread_signals: bool,
 }
 
 impl JobFilter {
@@ -303,5 +305,6 @@ impl JobFilter {
             && (self.ended_before == 0 || row.ended_at < self.ended_before)
             && (self.group == 0 || row.group == self.group)
             && (!self.unrevived || row.redriven_as.is_none())
+            && (!self.unread_signals || row.holds_unread_signals())
     }
 }

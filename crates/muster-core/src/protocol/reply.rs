@@ -18,9 +18,10 @@ use crate::memory::{BacklogShortage, MemoryShortage};
 use crate::notes::NoteReply;
 use crate::protocol::command::TenantSettings;
 use crate::protocol::ids::{JobId, LeaseId, LogIndex, Name, NodeId, RequestId, SessionId, TenantId, Timestamp};
+use crate::ranges::{SIGNALS_BYTES_MAX, SIGNALS_MAX};
 use crate::schedule::{ScheduleId, TickRecord};
 use crate::sqs::HandleOutcome;
-use crate::step::{Step, StepRow};
+use crate::step::{FunctionState, Step, StepRow};
 use crate::suspect::Precaution;
 use crate::tenancy::PurgeReceipt;
 use crate::tenants::limit::LimitLevel;
@@ -129,8 +130,8 @@ pub enum Reply {
         /// When the attempt times out; 0 means never.
         deadline: Timestamp,
     },
-    /// The reply to `StepCommand::Open`, with the result of [`crate::Core::steps_for_worker`]. If that is large, the
-    /// reply is `Done`, and the caller reads the steps from its own node.
+    /// The reply to `StepCommand::Open` and `KeepStep`, with the result of [`crate::Core::steps_for_worker`]. If that is
+    /// large, the reply is `Done`, and the caller reads the steps from its own node.
     Steps(Vec<Step>),
     /// The reply to `StepCommand::Signal`.
     Signalled {
@@ -148,6 +149,15 @@ pub enum Reply {
     },
     /// The reply to `LeaseCommand::Resume`.
     Resumed(Box<Resumed>),
+    /// The reply to `StepCommand::SignalWithStart`.
+    SignalledHolder {
+        /// The job that received the signal.
+        job: JobId,
+        /// Whether this command enqueued the job.
+        started: bool,
+        /// Whether the signal had already been stored.
+        existed: bool,
+    },
 }
 
 /// The result of a successful or duplicate enqueue.
@@ -386,6 +396,22 @@ pub enum Refusal {
     /// The tenant has reached its share of the backlog limit.
     #[error("not accepted: {0}")]
     BacklogFull(Box<BacklogShortage>),
+    /// A signal was sent to the holder of a unique key, which would not read it.
+    #[error("job {0} holds the unique key but is being cancelled; send the signal again when it has stopped")]
+    HolderStopping(JobId),
+    /// The holder of a unique key cannot store another signal.
+    #[error(
+        "job {job} has {signals} signals and would have {bytes} bytes of them, but the limits are {SIGNALS_MAX} signals \
+         and {SIGNALS_BYTES_MAX} bytes; send the signal again when the job has continued or finished"
+    )]
+    MailboxFull {
+        /// The job that holds the key.
+        job: JobId,
+        /// The number of signals that the job has.
+        signals: u64,
+        /// The size of its signals, including the new one.
+        bytes: u64,
+    },
 }
 
 impl From<ClusterRefusal> for Refusal {
@@ -615,4 +641,8 @@ pub struct Assignment {
     /// The precaution that the worker must take before it runs the job. `None` unless the job is suspected of crashing
     /// workers.
     pub precaution: Option<Precaution>,
+    /// The state of the job's durable function, apart from its steps.
+    pub function: Option<Box<FunctionState>>,
+    /// The cluster's feature level.
+    pub level: u32,
 }

@@ -55,6 +55,7 @@ impl Command {
                 DeadCommand::Redrive(redrive) if redrive.include_older => {
                     field(Feature::ReplayOlderJobs, "include_older")
                 }
+                DeadCommand::Redrive(redrive) if redrive.keep_steps => field(Feature::FailureHooks, "keep_steps"),
                 DeadCommand::Redrive(redrive) if redrive.replay => field(Feature::Replays, "replay"),
                 DeadCommand::Redrive(_) => in_apply(Feature::DeadGroups),
                 _ => None,
@@ -77,6 +78,8 @@ impl Command {
             Self::Step(command) => match **command {
                 StepCommand::Open(_) => field(Feature::DurableFunctions, "OpenSteps"),
                 StepCommand::Signal(_) => field(Feature::DurableFunctions, "SignalJob"),
+                StepCommand::Amend { .. } => field(Feature::Rechecks, "AmendSuspensions"),
+                StepCommand::SignalWithStart { .. } => field(Feature::Mailboxes, "SignalWithStart"),
             },
             Self::Lease(command) => match **command {
                 LeaseCommand::ConfirmStart { .. } => field(Feature::Suspects, "job_id"),
@@ -100,6 +103,7 @@ impl Command {
                 _ => None,
             },
             Self::SetDefaults(command) => match command.set.backoff {
+                _ if command.set.retain_steps.is_some() => field(Feature::RetainedSteps, "set.retain_steps"),
                 Some(Backoff::List { .. }) => field(Feature::BackoffList, "set.backoff.list"),
                 _ => in_apply(Feature::JobDefaults),
             },
@@ -154,7 +158,9 @@ impl JobSpec {
     /// Returns the feature that the cluster must have activated to accept the job, and the first option of the job, or
     /// of its `on_cancel` job, that needs it.
     pub fn required_level(&self) -> Option<RequiredLevel> {
-        let (feature, field) = if self.unique().is_some_and(|unique| unique.max_wait != 0) {
+        let (feature, field) = if self.on_failure().is_some() {
+            (Feature::FailureHooks, "on_failure")
+        } else if self.unique().is_some_and(|unique| unique.max_wait != 0) {
             (Feature::UniqueMaxWait, "unique.max_wait")
         } else if self.member().and_then(WorkflowJob::condition).is_some() {
             (Feature::WorkflowConditions, "when")

@@ -9,6 +9,8 @@ mod fallback;
 mod fallback_tests;
 mod row;
 #[cfg(test)]
+mod step_tests;
+#[cfg(test)]
 mod tests;
 
 use std::cmp::Reverse;
@@ -385,6 +387,24 @@ impl Core {
             self.end_rollout(row, RolloutState::RolledBack);
             self.effects.note(Effect::RolloutSet, key.0.0, digest(&key));
             self.reroute_lanes(&key);
+        }
+    }
+
+    /// Records which side of an active rollout is storing a step of a running job.
+    pub(crate) fn record_rollout_side(&mut self, number: JobRef) {
+        let job = &self.jobs[number];
+        let rollout = self.rollout_of(&self.dispatch.lanes()[job.lane]);
+        let rollout =
+            rollout.filter(|row| row.state == RolloutState::Active && self.has(Feature::StepsKeepRolloutSide));
+        let (Some(rollout), Some(run)) = (rollout, &job.run) else {
+            return;
+        };
+        let canary_of = match rollout.side_of_class(&self.sessions[run.session].row.spec.class) {
+            Side::New => rollout.id,
+            Side::Stable => 0,
+        };
+        if job.function().map_or(0, |function| function.canary_of) != canary_of {
+            self.change_function(number, |function| function.canary_of = canary_of);
         }
     }
 

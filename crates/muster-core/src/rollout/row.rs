@@ -23,6 +23,8 @@ const COMPARED_BUILDS_MAX: usize = 8;
 /// The bit that is set in the canary mark of a job that has failed on the new build, so that its retry is routed to the
 /// stable build. No log index has this bit.
 const RETRY_MARK: LogIndex = 1 << 63;
+/// The bit that is set in the mark of a canary job that waits until its rollout is promoted or rolled back.
+const HOLD_MARK: LogIndex = 1 << 62;
 
 /// Identifies a rollout by its tenant (or [`crate::ALL_TENANTS`]) and its queue or kind.
 pub type RolloutKey = (TenantId, LimitLevel, Name);
@@ -150,6 +152,31 @@ impl RolloutRow {
         }
     }
 
+    /// Like `mark`, for a job that has stored steps. Another build may name them differently and so repeat them, so the job
+    /// stays with the build that stored the latest one. A broken new build must not use up the job's last attempt.
+    pub(crate) fn mark_with_steps(&self, job: &Job) -> LogIndex {
+        let is_canary = job.function().is_some_and(|function| function.canary_of == self.id);
+        if !is_canary || self.state != RolloutState::Active {
+            return if self.selects(&job.spec) {
+                self.id | RETRY_MARK
+            } else {
+                0
+            };
+        }
+        let is_last = |used: u32, max: u32| used > 0 && used + 1 >= max;
+        let options = &job.spec.options;
+        if is_last(job.failures, options.max_attempts) || is_last(job.crashes, options.max_crashes) {
+            self.id | HOLD_MARK
+        } else {
+            self.id
+        }
+    }
+
+    /// Returns whether the jobs with this mark wait until the rollout is promoted or rolled back.
+    pub(crate) fn holds(&self, mark: LogIndex) -> bool {
+        self.state == RolloutState::Active && mark == self.id | HOLD_MARK
+    }
+
     /// Returns whether a job that becomes available now is selected as a canary for the new build. Jobs with the same
     /// ordering key get the same result.
     fn selects(&self, spec: &JobSpec) -> bool {
@@ -202,7 +229,7 @@ impl RolloutRow {
     /// Returns whether this rollout selected the jobs with this mark as canaries, including those that are now retried
     /// on the stable build.
     pub(crate) fn is_canary(&self, mark: LogIndex) -> bool {
-        mark & !RETRY_MARK == self.id
+        mark & !(RETRY_MARK | HOLD_MARK) == self.id
     }
 
     /// Returns whether jobs with this canary mark may run on the other build (new or stable) when the build they are

@@ -47,6 +47,7 @@ impl Core {
             })?;
         }
         same("the index of steps", &self.steps.index, &rebuilt)?;
+        same("hooks that were not enqueued", self.entry.followers.len(), 0)?;
         for orphan in self.steps.orphans.iter() {
             let job = orphan.job;
             let is_orphan = self.is_live(job)
@@ -81,6 +82,10 @@ impl Core {
         let pending = self.awaited_steps(number).count();
         holds(pending >= rare.awaited_steps as usize, || {
             format!("job {id} needs {} of {pending} pending steps", rare.awaited_steps)
+        })?;
+        let has_recheck = job.function().is_some_and(|function| function.recheck_at != 0);
+        holds(job.is_suspended() || !has_recheck, || {
+            format!("job {id} has a recheck but is not suspended")
         })?;
         holds(!job.is_suspended() || job.state == JobState::Blocked, || {
             format!("the suspended job {id} is {:?}", job.state)

@@ -2,11 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::recheck::Amendment;
 use super::row::{Step, StepId, check_data, check_name};
 use crate::jobs::job::{JobSpec, Payload};
 use crate::protocol::command::Command;
 use crate::protocol::hash::digest;
-use crate::protocol::ids::{JobId, LeaseId, Millis, Name, Timestamp};
+use crate::protocol::ids::{JobId, LeaseId, LogIndex, Millis, Name, Timestamp};
 use crate::ranges::OutOfRange;
 
 /// A worker's report that a job's handler has completed a function step.
@@ -18,11 +19,14 @@ pub struct StepReport {
     pub job: JobId,
     /// The attempt's lease.
     pub lease: LeaseId,
-    /// The completed step. Only its name, and its result or error, are used.
+    /// The completed step. Only its name, its result or error, `ordered`, `duration` and `retried` are used.
     pub step: Step,
+    /// If set, the reply contains the step, and the job's other steps that completed after this position. Requires
+    /// [`crate::Feature::Rechecks`].
+    pub after: Option<u32>,
 }
 
-/// A command that opens waits or sends a signal. Requires [`crate::Feature::DurableFunctions`].
+/// A command that opens waits, sends a signal or amends suspensions. Requires [`crate::Feature::DurableFunctions`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StepCommand {
     /// Opens waits for a running job. Proposed by the API for its handler. Steps that already exist are left unchanged.
@@ -31,6 +35,22 @@ pub enum StepCommand {
     /// Stores a signal for a live job. Proposed by the API. A duplicate id has no effect if the name and payload are the
     /// same, and is otherwise rejected with [`crate::Refusal::SignalConflict`].
     Signal(NewSignal),
+    /// Resumes suspended jobs, or removes their rechecks. Proposed by the API for a worker. An amendment is ignored if a
+    /// later attempt of its job has been reported. Requires [`crate::Feature::Rechecks`].
+    Amend {
+        /// The caller's tenant, taken from its credentials.
+        tenant: Name,
+        /// The amendments, which are applied in order.
+        amendments: Vec<Amendment>,
+    },
+    /// Stores a signal for the holder of a job's unique key, or enqueues the job with the signal if the key is free.
+    /// Proposed by the API. Duplicates are treated as for `Signal`. Requires [`crate::Feature::Mailboxes`].
+    SignalWithStart {
+        /// The signal. Its `job` is not used.
+        signal: NewSignal,
+        /// A job that holds its unique key until it finishes, and has the conflict policy `Reject`.
+        job: Box<JobSpec>,
+    },
 }
 
 /// A handler's request to open waits.
@@ -48,6 +68,8 @@ pub struct OpenSteps {
     pub children: Vec<JobSpec>,
     /// The reply also contains the job's other waits that completed after this position.
     pub after: u32,
+    /// Whether the reply also contains the functions that completed after that position.
+    pub with_functions: bool,
 }
 
 /// A wait that a handler opens.
@@ -57,9 +79,23 @@ pub struct NewStep {
     pub name: Name,
     /// The condition that completes the step.
     pub wait: NewWait,
+    /// See [`Step::ordered`].
+    pub ordered: bool,
+    /// See [`Step::arguments_digest`].
+    pub arguments_digest: u64,
 }
 
 impl NewStep {
+    /// Creates a wait that is not ordered and has no digest.
+    pub fn new(name: Name, wait: NewWait) -> Self {
+        Self {
+            name,
+            wait,
+            ordered: false,
+            arguments_digest: 0,
+        }
+    }
+
     /// Returns the id that the step has within its job.
     pub fn id(&self) -> StepId {
         let signal = match self.wait {
@@ -118,6 +154,8 @@ pub struct NewSignal {
     pub name: Name,
     /// The signal's payload.
     pub payload: Payload,
+    /// The log index up to which the history was searched for the signal's receipt, or 0 if it was not.
+    pub history_searched: LogIndex,
 }
 
 impl NewSignal {
@@ -129,7 +167,7 @@ impl NewSignal {
 
     /// Returns the hash of the signal's name and payload, which distinguishes a retry from another signal with the same
     /// id.
-    pub(super) fn fingerprint(&self) -> u64 {
+    pub fn fingerprint(&self) -> u64 {
         match self.payload.digest {
             0 => digest(&(&self.name, &self.payload)),
             plaintext => digest(&(&self.name, plaintext)),
@@ -138,15 +176,16 @@ impl NewSignal {
 }
 
 impl StepCommand {
-    /// Returns the child jobs that the command creates.
+    /// Returns the jobs that the command can create.
     pub(crate) fn jobs(&self) -> &[JobSpec] {
         match self {
             Self::Open(open) => &open.children,
-            Self::Signal(_) => &[],
+            Self::SignalWithStart { job, .. } => std::slice::from_ref(job),
+            Self::Signal(_) | Self::Amend { .. } => &[],
         }
     }
 
-    /// Returns the approximate encoded size in bytes, excluding the child jobs.
+    /// Returns the approximate encoded size in bytes, excluding those jobs.
     pub(crate) fn bytes(&self) -> usize {
         let step = |step: &NewStep| match &step.wait {
             NewWait::Event {
@@ -156,7 +195,10 @@ impl StepCommand {
         };
         match self {
             Self::Open(open) => open.steps.iter().map(step).sum(),
-            Self::Signal(signal) => signal.id.len() + signal.name.len() + signal.payload.data.len(),
+            Self::Signal(signal) | Self::SignalWithStart { signal, .. } => {
+                signal.id.len() + signal.name.len() + signal.payload.data.len()
+            }
+            Self::Amend { amendments, .. } => amendments.iter().map(|amendment| 48 + amendment.busy.len()).sum(),
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::event::ReceivedEvent;
 use crate::jobs::job::{JobError, JobRow, JobState};
+use crate::level::Feature;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{JobId, LogIndex, Name, TenantId};
 use crate::protocol::reply::Event;
@@ -47,7 +48,7 @@ impl Step {
             id: event.id.clone(),
             content_type: event.payload.content_type.clone(),
             encoding: event.payload.encoding,
-            fingerprint: 0,
+            ..Envelope::default()
         }));
         self.succeed_if_it_fits(&event.payload.data, used);
     }
@@ -171,7 +172,7 @@ impl Core {
 
     /// Removes and returns the rows of a job's steps. Their open child jobs are cancelled at the end of the log entry,
     /// unless they are detached.
-    fn take_steps(&mut self, tenant: TenantRef, job: JobId) -> Vec<Step> {
+    pub(super) fn take_steps(&mut self, tenant: TenantRef, job: JobId) -> Vec<Step> {
         let mut steps = self.steps.take_all(job);
         steps.sort_by_key(Step::recorded);
         for step in &steps {
@@ -189,13 +190,25 @@ impl Core {
     }
 
     /// Moves the steps of a job that has just finished into its row for the history. A succeeded job cannot be
-    /// redriven, so it keeps no results.
+    /// redriven, so it keeps only the payloads of its unread signals, unless its queue or kind retains all results.
     pub(crate) fn move_steps_to_row(&mut self, tenant: TenantRef, row: &mut JobRow) {
         let mut steps = self.take_steps(tenant, row.spec.id);
+        if self.has(Feature::Mailboxes) {
+            // Only a success reports what the handler has read. Otherwise, any signal since the last start may be unread.
+            let is_late = |step: &Step| row.state != JobState::Succeeded && step.completed_at >= row.started_at;
+            for step in &mut steps {
+                step.unread = step.is_unread() || (step.has_signal() && is_late(step));
+            }
+        }
         if row.state == JobState::Succeeded {
             row.steps.clear();
-            for step in &mut steps {
-                step.result = Bytes::new();
+            steps.retain(|step| !step.is_internal());
+            if !steps.is_empty() && self.retains_steps(row.tenant, &row.spec) {
+                row.function.get_or_insert_default().retains_steps = true;
+            } else {
+                for step in steps.iter_mut().filter(|step| !step.unread) {
+                    step.result = Bytes::new();
+                }
             }
         }
         row.steps.extend(steps);

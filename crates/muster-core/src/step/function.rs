@@ -2,7 +2,6 @@
 
 use super::command::{StepCommand, StepReport};
 use super::row::{Step, StepSource, check_name};
-use super::table::key;
 use crate::apply::out_of_range;
 use crate::collections::refs::JobRef;
 use crate::core::Core;
@@ -33,6 +32,8 @@ impl Core {
         match command {
             StepCommand::Open(open) => self.open_steps(open),
             StepCommand::Signal(signal) => self.signal(signal),
+            StepCommand::Amend { tenant, amendments } => self.amend_suspensions(&tenant, amendments),
+            StepCommand::SignalWithStart { signal, job } => self.signal_with_start(signal, *job),
         }
     }
 
@@ -43,32 +44,38 @@ impl Core {
             return self.store_inline_step(number, report.step);
         }
         report.step.check()?;
-        let Step {
-            name, result, error, ..
-        } = report.step;
+        let given = report.step;
         let mut step = Step {
-            name,
+            name: given.name,
+            ordered: given.ordered,
+            duration: given.duration,
+            retried: given.retried,
             ..Step::default()
         };
-        match error {
+        match given.error {
             Some(error) => step.fail(*error),
-            None => step.result = result,
+            None => step.result = given.result,
         }
         self.move_inline_steps(number);
-        if let Some(known) = self.steps.get(&key(report.job, &step.id())) {
+        let id = step.id();
+        if let Some(known) = self.steps.of_handler(report.job, &id) {
             known.check_type(&StepSource::Function)?;
             // The same outcome means that the command is a retry after a lost response.
-            let is_retry = known.result == step.result && known.error == step.error;
-            return is_retry
-                .then_some(Reply::Done)
-                .ok_or(Refusal::StepKept { name: step.name });
+            if known.result != step.result || known.error != step.error {
+                return Err(Refusal::StepKept { name: step.name });
+            }
+        } else {
+            self.check_step_limits(report.job, 1, step.bytes())?;
+            self.admit_step(number, &step)?;
+            step.opened = self.next_position(report.job);
+            let position = step.opened;
+            self.record_step(number, step, position);
+            self.record_rollout_side(number);
         }
-        self.check_step_limits(report.job, 1, step.bytes())?;
-        self.admit_step(number, &step)?;
-        step.opened = self.next_position(report.job);
-        let position = step.opened;
-        self.record_step(number, step, position);
-        Ok(Reply::Done)
+        Ok(match report.after {
+            Some(after) => self.steps_reply(report.job, &[id], after, true),
+            None => Reply::Done,
+        })
     }
 
     /// Checks that a job can have `count` more steps with a total size of `bytes`.

@@ -8,17 +8,28 @@ mod check;
 mod children;
 mod command;
 mod complete;
+mod continuation;
 mod function;
+mod hook;
+mod mailbox;
 mod open;
+mod receipt;
+mod recheck;
 mod redrive;
 mod row;
 mod signal;
+mod state;
 mod suspend;
 mod table;
 mod totals;
+mod view;
 
 pub use command::{NewSignal, NewStep, NewWait, OpenSteps, StepCommand, StepReport};
-pub use row::{Envelope, OrphanRow, Step, StepId, StepRow, StepSource, StepState};
+pub use continuation::Continuation;
+pub use mailbox::SIGNALS_UNREAD;
+pub use recheck::{Activity, Amendment};
+pub use row::{Envelope, FailedJob, OrphanRow, Step, StepId, StepRow, StepSource, StepState};
+pub use state::FunctionState;
 pub(crate) use table::Steps;
 
 #[cfg(test)]

@@ -11,12 +11,9 @@ use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::event::ReceivedEvent;
 use crate::jobs::job::JobSpec;
-use crate::protocol::ids::{JobId, Millis, Timestamp};
+use crate::protocol::ids::{Millis, Timestamp};
 use crate::protocol::reply::{Refusal, Reply};
 use crate::ranges::{SIGNALS_MAX, STEP_WAIT_MAX, STEPS_MAX, WAITERS_MAX};
-
-/// The maximum size of the steps in a reply. The replies to thousands of commands travel between nodes in one message.
-const REPLY_BYTES_MAX: usize = 4 << 10;
 
 /// A wait that has been validated and does not exist yet.
 struct PlannedStep {
@@ -34,14 +31,18 @@ impl Core {
         let mut specs = open.children.into_iter();
         for new in open.steps {
             let (step, child) = self.plan_step(new, &mut specs)?;
+            let ordered = step.step.ordered;
             let id = step.step.id();
             if !ids.insert(id.clone()) {
                 let given = format!("{:?} twice", id.name);
                 return Err(out_of_range("steps.name", given, "a unique name for each step"));
             }
-            if let Some(known) = self.steps.get(&key(open.job, &id)) {
+            if let Some(known) = self.steps.of_handler(open.job, &id) {
                 known.check_type(&step.step.source)?;
-                unread.extend((known.opened == 0).then(|| known.clone()));
+                unread.extend((known.opened == 0).then(|| Step {
+                    ordered,
+                    ..known.clone()
+                }));
             } else {
                 children.extend(child.map(|child| self.as_child_of_step(number, &step.step, child)));
                 planned.push(step);
@@ -55,6 +56,9 @@ impl Core {
             self.check_new_steps(number, &planned)?;
             self.check_children(number, &children)?;
         }
+        if !(planned.is_empty() && unread.is_empty()) {
+            self.record_rollout_side(number);
+        }
         for child in children {
             self.accept_child(child);
         }
@@ -66,9 +70,7 @@ impl Core {
         for (position, planned) in (self.next_position(open.job)..).zip(planned) {
             self.open_step(number, planned, position);
         }
-        let steps = self.steps_for_worker(open.job, &requested, open.after);
-        let is_small = steps.iter().map(Step::encoded_bytes).sum::<usize>() <= REPLY_BYTES_MAX;
-        Ok(if is_small { Reply::Steps(steps) } else { Reply::Done })
+        Ok(self.steps_reply(open.job, &requested, open.after, open.with_functions))
     }
 
     /// Validates a new wait, and returns its pending step and its child job, which it takes from `children`.
@@ -128,6 +130,8 @@ impl Core {
             source,
             opened_at: now.max(1),
             until,
+            ordered: new.ordered,
+            arguments_digest: new.arguments_digest,
             ..Step::default()
         };
         Ok((PlannedStep { step, continues }, child))
@@ -208,16 +212,6 @@ impl Core {
             step.state = StepState::Succeeded;
         }
         self.record_step(number, step, completes_at);
-    }
-
-    /// Returns the requested steps, followed by the other waits and signals that completed after a position. A worker
-    /// therefore always knows a prefix of the order of completion, and every replay of a race has the same winner.
-    pub fn steps_for_worker(&self, job: JobId, requested: &[StepId], after: u32) -> Vec<Step> {
-        let own = requested.iter().filter_map(|id| self.steps.get(&key(job, id)));
-        let is_news = |step: &&Step| step.position > after && step.source != StepSource::Function;
-        let others = self.steps.of(job).filter(is_news);
-        let others = others.filter(|step| !requested.contains(&step.id()));
-        own.chain(others).cloned().collect()
     }
 }
 

@@ -2,13 +2,16 @@
 //!
 //! A redrive keeps completed steps and timers. Pending waits for events and signals, and the failures that killed the
 //! job, are dropped, so the handler opens them again. The state machine does not know the children that have finished
-//! since, so the caller looks them up with [`JobSpec::unsettled_children`] and [`JobSpec::settle_child`].
+//! since, so the caller looks them up with [`JobSpec::unsettled_children`] and [`JobSpec::settle_child`]. A child that
+//! starts again inherits steps only when its parent reopens it, so no log entry handles a whole tree of jobs.
 
 use super::row::{Step, StepSource, StepState};
+use super::state::FunctionState;
 use crate::apply::out_of_range;
 use crate::collections::refs::JobRef;
 use crate::core::Core;
-use crate::jobs::job::{JobError, JobRow, JobSpec, JobState};
+use crate::jobs::job::{JobError, JobRow, JobSpec, JobState, Origin};
+use crate::level::Feature;
 use crate::protocol::ids::JobId;
 use crate::protocol::reply::Refusal;
 use crate::ranges::OutOfRange;
@@ -24,6 +27,17 @@ impl Step {
         (1..other.signal_number()).contains(&self.signal_number()) && self.name == other.name
     }
 
+    /// Converts a child's step to the record of a former child, which takes the position at which the step was opened.
+    fn into_former_child(self, job: JobId) -> Self {
+        Self {
+            name: self.name,
+            source: StepSource::FormerChild { job },
+            position: self.opened,
+            arguments_digest: self.arguments_digest,
+            ..Self::default()
+        }
+    }
+
     fn is_inherited(&self) -> bool {
         let waits_for_message = matches!(self.source, StepSource::Event { .. } | StepSource::Signal { .. });
         !(self.is_fatal || (self.is_pending() && waits_for_message))
@@ -35,9 +49,28 @@ impl JobSpec {
         self.extras.as_ref().map_or(&[], |extras| &extras.steps)
     }
 
-    /// Returns the memory that the steps of a redrive need.
-    pub(crate) fn inherited_memory(&self) -> u64 {
-        self.inherited_steps().iter().map(Step::memory).sum()
+    /// Returns the memory of the steps and the function's state with which the job begins.
+    pub fn inherited_memory(&self) -> u64 {
+        let function = self.extras.as_ref().and_then(|extras| extras.function.as_ref());
+        self.inherited_steps().iter().map(Step::memory).sum::<u64>() + function.map_or(0, |function| function.memory())
+    }
+
+    /// Gives a new child the steps of `former`, the child that its step had before the parent was redriven, unless they no
+    /// longer apply. The caller has compared their arguments, and must then settle the children of those steps.
+    pub fn inherit_from_child(&mut self, former: &JobRow) {
+        let has_undone_work = former.has_compensated() || former.has_enqueued_failure_hook();
+        if !former.state.is_redrivable() || former.spec.kind != self.kind || has_undone_work {
+            return;
+        }
+        // The steps belong to the payload with which the child continued.
+        if former.generation() > 0 {
+            self.payload.clone_from(&former.spec.payload);
+            self.metadata.clone_from(&former.spec.metadata);
+            self.schema_version = former.spec.schema_version;
+        }
+        let extras = self.extras.get_or_insert_default();
+        extras.steps.clone_from(&former.steps);
+        extras.function = former.function_for_redrive();
     }
 
     /// Makes a redrive run again from the step with this name, by dropping that step and everything that was recorded
@@ -74,8 +107,9 @@ impl JobSpec {
 
     /// Updates the step of one of the [`JobSpec::unsettled_children`]. `latest` is the child, or its most recent
     /// redrive, unless it is no longer retained. A live or succeeded job is adopted, and a failed one is started again.
-    /// If the outcome is unknown, the step fails, so that only a further redrive can repeat the child's work.
-    pub fn settle_child(&mut self, child: JobId, latest: Option<&JobRow>) {
+    /// If the outcome is unknown, the step fails, so that only a further redrive can repeat the child's work. `level` is the
+    /// cluster's feature level.
+    pub fn settle_child(&mut self, child: JobId, latest: Option<&JobRow>, level: u32) {
         let steps = self.inherited_steps();
         let used = steps
             .iter()
@@ -91,7 +125,10 @@ impl JobSpec {
             return steps[at].fail(not_retained(child));
         }
         let Some(latest) = latest.filter(|job| !job.state.is_redrivable()) else {
-            steps.remove(at);
+            let step = steps.remove(at);
+            if let Some(former) = latest.filter(|_| Feature::RedriveKeepsChildSteps.is_active_at(level)) {
+                steps.insert(at, step.into_former_child(former.spec.id));
+            }
             return;
         };
         let step = &mut steps[at];
@@ -106,6 +143,27 @@ impl JobSpec {
             // A result that is still too large would kill the job again.
             step.is_fatal = was_fatal && step.state == StepState::Failed;
         }
+    }
+}
+
+impl JobRow {
+    /// Returns the state of the durable function with which a redrive of this job begins.
+    pub(crate) fn function_for_redrive(&self) -> Option<Box<FunctionState>> {
+        let function = self.function.as_ref()?.for_redrive();
+        (function != FunctionState::default()).then(|| Box::new(function))
+    }
+
+    /// Returns whether a dead job ran further steps after a failure and did not die of an unhandled one, as a saga does.
+    /// With its steps, it would only fail in the same way again.
+    fn has_compensated(&self) -> bool {
+        let failures = self
+            .steps
+            .iter()
+            .filter(|step| step.state == StepState::Failed && !step.retried);
+        let first_failure = failures.map(|step| step.position).min();
+        self.state == JobState::Dead
+            && !self.steps.iter().any(|step| step.is_fatal)
+            && first_failure.is_some_and(|failed_at| self.steps.iter().any(|step| step.opened > failed_at))
     }
 }
 
@@ -127,11 +185,16 @@ impl Core {
         let pending = spec.inherited_steps().iter().filter(|step| step.is_pending());
         for child in pending.filter_map(Step::child) {
             // The child has finished since the caller looked it up.
-            let number = self.live_number(child).ok_or(Refusal::SearchHistoryAgain {
+            let try_again = Refusal::SearchHistoryAgain {
                 searched: spec.history_searched,
                 needed: self.meta.applied,
-            })?;
+            };
+            let number = self.live_number(child).ok_or_else(|| try_again.clone())?;
             if self.jobs[number].cancel_asked {
+                // A permanent error would fail the parent that is starting this job.
+                if spec.origin == Origin::Parent {
+                    return Err(try_again);
+                }
                 let given = format!("a job whose child {child} is still being cancelled");
                 return Err(out_of_range("id", given, "a job whose cancelled children have stopped"));
             }
@@ -151,7 +214,7 @@ impl Core {
             if step.source == StepSource::Function {
                 step.opened = step.position;
             }
-            (step.index, step.awaited_by) = (self.entry.index, 0);
+            (step.index, step.awaited_by, step.unread) = (self.entry.index, 0, false);
             if let Some(child) = step.child() {
                 self.steps.orphans.remove(&child);
                 self.load_parent_of(self.tenant_of_job(number), child);

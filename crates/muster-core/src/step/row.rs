@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::jobs::job::{Encoding, JobError, JobState, Payload};
 use crate::jobs::timer::replicated;
-use crate::protocol::ids::{JobId, LogIndex, Name, TenantId, Timestamp};
+use crate::protocol::ids::{JobId, LogIndex, Millis, Name, TenantId, Timestamp};
 use crate::ranges::{OutOfRange, STEP_BYTES_MAX, STEP_NAME_MAX};
 
 /// An upper bound on the encoded size of a step's numbers, times and ids.
@@ -76,6 +76,36 @@ pub enum StepSource {
         /// The signal's number among the job's signals of that name, starting at 1.
         number: u32,
     },
+    /// A child that did not succeed in the run of which this job is a redrive. If the handler opens a step with the same
+    /// name, the new child can inherit this child's steps.
+    FormerChild {
+        /// The child job.
+        job: JobId,
+    },
+    /// The job for which this `on_failure` job was enqueued. It is stored as a step so that nodes can evict it.
+    FailedJob(Box<FailedJob>),
+}
+
+/// A job that did not succeed, as its `on_failure` job receives it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedJob {
+    /// The job's id.
+    pub job: JobId,
+    /// The job's kind, which a client needs to decrypt its error and steps.
+    pub kind: Name,
+    /// The job's terminal state.
+    pub state: JobState,
+    /// The job's last error, without its details.
+    pub error: Option<JobError>,
+    /// The job's steps and signals, in the order in which they were recorded.
+    pub steps: Vec<Step>,
+}
+
+impl FailedJob {
+    fn bytes(&self) -> usize {
+        let steps: u64 = self.steps.iter().map(Step::memory).sum();
+        self.kind.len() + self.error.as_ref().map_or(0, JobError::bytes) + steps as usize
+    }
 }
 
 impl StepSource {
@@ -85,8 +115,9 @@ impl StepSource {
             Self::Function => "function",
             Self::Timer { .. } => "timer",
             Self::Event { .. } => "event",
-            Self::Child { .. } => "child",
+            Self::Child { .. } | Self::FormerChild { .. } => "child",
             Self::Signal { .. } => "signal",
+            Self::FailedJob(_) => "failed job",
         }
     }
 }
@@ -102,6 +133,8 @@ pub struct Envelope {
     pub encoding: Encoding,
     /// For a signal, the hash that distinguishes a retry from another signal with the same id.
     pub fingerprint: u64,
+    /// For a signal, whether the cluster recognises a retry even after the job has discarded the signal.
+    pub has_receipt: bool,
 }
 
 /// A step of a job's handler, or a signal that was sent to the job. Below [`crate::Feature::DurableFunctions`], only
@@ -137,6 +170,16 @@ pub struct Step {
     pub envelope: Option<Box<Envelope>>,
     /// Whether the job became dead because its handler did not handle this step's failure.
     pub is_fatal: bool,
+    /// Whether the worker that stored or opened the step delivers outcomes in order of position.
+    pub ordered: bool,
+    /// How long the function ran; 0 if unknown.
+    pub duration: Millis,
+    /// Whether the step is a failed try of a function that the handler runs again under another name.
+    pub retried: bool,
+    /// The worker's digest of the child's arguments; 0 if it sent none.
+    pub arguments_digest: u64,
+    /// Whether this is a signal that the handler had not received when the job finished.
+    pub unread: bool,
 }
 
 impl Step {
@@ -159,6 +202,11 @@ impl Step {
     /// Returns whether the step is a function that succeeded. Workers of release 0.3 understand no other step.
     pub fn is_function_result(&self) -> bool {
         self.source == StepSource::Function && self.state == StepState::Succeeded
+    }
+
+    /// Returns whether the row is the cluster's own record, which the handler did not create and cannot read as a step.
+    pub fn is_internal(&self) -> bool {
+        matches!(self.source, StepSource::FormerChild { .. } | StepSource::FailedJob(_))
     }
 
     /// Returns the step's child job, if it has one.
@@ -198,6 +246,9 @@ impl Step {
     /// Returns the size of the step's name, result and error, which counts towards the job's limits and the tenant's
     /// quota.
     pub fn bytes(&self) -> usize {
+        if self.is_internal() {
+            return 0;
+        }
         self.name.len() + self.result.len() + self.error.as_deref().map_or(0, JobError::bytes)
     }
 
@@ -206,6 +257,8 @@ impl Step {
         let source = match &self.source {
             StepSource::Event { name, key } => name.len() + key.len(),
             StepSource::Child { kind, .. } => kind.len(),
+            StepSource::FormerChild { .. } => self.name.len(),
+            StepSource::FailedJob(failed) => failed.bytes(),
             _ => 0,
         };
         let envelope = self.envelope.as_deref();

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
-
+use super::recheck::Activity;
 use super::row::{Step, StepId, StepSource, StepState};
 use super::table::key;
 use crate::collections::refs::JobRef;
@@ -11,7 +10,7 @@ use crate::core::Core;
 use crate::jobs::job::{JobError, JobState};
 use crate::jobs::live::Job;
 use crate::protocol::explain::WaitReason;
-use crate::protocol::ids::Name;
+use crate::protocol::ids::{LogIndex, Name};
 
 /// The maximum number of awaited steps that an explanation lists.
 const EXPLAINED_MAX: usize = 20;
@@ -74,11 +73,15 @@ impl Core {
 
     /// Suspends a job whose attempt, leased at the log index `leased`, has ended with a report that passed
     /// `check_suspension`. Returns the job's resulting state.
-    pub(crate) fn suspend_job(&mut self, number: JobRef, steps: &[StepId], count: u32, leased: u64) -> JobState {
+    pub(crate) fn suspend_job(
+        &mut self,
+        number: JobRef,
+        (steps, count): (&[StepId], u32),
+        activity: Option<Box<Activity>>,
+        leased: LogIndex,
+    ) -> JobState {
         if self.jobs[number].cancel_asked {
-            let state = self.stopped_state(number);
-            self.end_job(number, state, Bytes::new(), None);
-            return state;
+            return self.end_stopped_job(number);
         }
         let (job, suspension) = (self.jobs[number].spec.id, self.jobs[number].suspensions() + 1);
         let mut remaining = count;
@@ -100,6 +103,7 @@ impl Core {
             (rare.suspensions, rare.awaited_steps) = (suspension, remaining);
             (rare.error, rare.returned, rare.suspect) = (None, None, None);
         });
+        self.record_activity(number, activity, leased, remaining > 0);
         let (now, state) = (self.meta.now, self.due_state(number));
         self.move_job(number, state, |job| {
             (job.attempts, job.failures, job.crashes) = (0, 0, 0);
@@ -119,9 +123,20 @@ impl Core {
         if job.is_suspended() {
             self.mark_job(number);
         } else {
-            let (now, state) = (self.meta.now, self.due_state(number));
-            self.move_job(number, state, |job| job.available_at = now);
+            self.resume_job(number, 0);
         }
+    }
+
+    /// Ends a job's suspension. `rechecks` is the number of consecutive runs that a recheck has started, including the next.
+    pub(super) fn resume_job(&mut self, number: JobRef, rechecks: u32) {
+        self.jobs[number].rare().awaited_steps = 0;
+        if self.jobs[number].function().is_some() {
+            self.change_function(number, |function| {
+                (function.recheck_at, function.rechecks, function.busy) = (0, rechecks, Name::default());
+            });
+        }
+        let (now, state) = (self.meta.now, self.due_state(number));
+        self.move_job(number, state, |job| job.available_at = now);
     }
 
     /// Returns the pending steps that a job is suspended on.

@@ -137,6 +137,11 @@ impl Steps {
         self.rows.get(key).map(|row| &row.step)
     }
 
+    /// Returns the step with this id, unless it is an internal record, which a step of the handler replaces.
+    pub(super) fn of_handler(&self, job: JobId, id: &StepId) -> Option<&Step> {
+        self.get(&key(job, id)).filter(|step| !step.is_internal())
+    }
+
     /// Adds a row, or replaces the one with its key. Returns the size of the replaced step.
     pub(super) fn put(&mut self, row: StepRow) -> usize {
         let before = self.rows.get(&Stored::key(&row));
@@ -157,8 +162,8 @@ impl Steps {
 
     /// Returns a job's resident steps in the order of their ids.
     pub(crate) fn of(&self, job: JobId) -> impl Iterator<Item = &Step> {
-        let rows = self.rows.after(Some((job, 0, Name::default())));
-        rows.take_while(move |row| row.job == job).map(|row| &row.step)
+        let bound = |signal| (job, signal, Name::default());
+        self.rows.between(bound(0), bound(u32::MAX)).map(|row| &row.step)
     }
 
     pub(super) fn totals(&self, job: JobId) -> Totals {
@@ -175,6 +180,11 @@ impl Steps {
     pub(crate) fn largest(&self, tenant: TenantId) -> impl Iterator<Item = JobId> {
         let own = (tenant, 0, JobId(0))..=(tenant, u64::MAX, JobId(u128::MAX));
         self.index.large.range(own).rev().map(|(.., job)| *job)
+    }
+
+    /// Returns whether the job's handler has stored or opened a step.
+    pub(crate) fn has_steps(&self, job: JobId) -> bool {
+        self.totals(job).steps > 0
     }
 
     /// Returns whether the job's handler has opened a wait. Such a job counts as running for its unique key.

@@ -168,6 +168,7 @@ fn add_automation(bed: &mut Harness) {
         payload: None,
         replay: false,
         include_older: false,
+        keep_steps: false,
     };
     accept(bed, DeadCommand::Redrive(Box::new(redrive)));
 }
@@ -293,6 +294,8 @@ fn add_steps(bed: &mut Harness) {
     let step = |name: &str| NewStep {
         name: name.into(),
         wait: NewWait::Child { detached: false },
+        arguments_digest: 0,
+        ordered: false,
     };
     let open = OpenSteps {
         tenant: SHOP.into(),
@@ -301,6 +304,7 @@ fn add_steps(bed: &mut Harness) {
         steps: vec![step("first"), step("second")],
         children: vec![shop_job(7), shop_job(8)],
         after: 0,
+        with_functions: false,
     };
     accept(bed, StepCommand::Open(open));
     let signal = |id: usize| NewSignal {
@@ -309,6 +313,7 @@ fn add_steps(bed: &mut Harness) {
         id: id.to_string().into(),
         name: "vote".into(),
         payload: Payload::default(),
+        history_searched: 0,
     };
     let signals = (0..ranges::SIGNALS_MAX).map(|id| StepCommand::Signal(signal(id)).into());
     bed.all(signals.collect());

@@ -154,8 +154,8 @@ impl Quota {
 }
 
 impl JobSpec {
-    /// Returns the bytes that count towards the tenant's quota: the payload, metadata and keys, plus the `on_cancel`
-    /// job and the awaited event.
+    /// Returns the bytes that count towards the tenant's quota: the payload, metadata and keys, plus the hooks
+    /// and the awaited event.
     pub fn bytes(&self) -> u64 {
         let metadata: usize = self.metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
         let key = self.idempotency_key.as_ref().map_or(0, |key| key.len());
@@ -163,13 +163,13 @@ impl JobSpec {
         let Some(extras) = &self.extras else {
             return (self.payload.data.len() + metadata + key + order) as u64;
         };
-        let on_cancel = extras.on_cancel.as_ref().map_or(0, |spec| spec.bytes());
+        let hooks: u64 = extras.hooks().map(JobSpec::bytes).sum();
         let unique = self.unique().map_or(0, |unique| unique.key.len());
         // A payload in the object store counts only as the size of its reference.
         let payload = self.blob().map_or(self.payload.data.len(), |_| BLOB_BYTES);
         let wait = self.wait().map_or(0, EventWait::bytes);
         let message = extras.sqs.as_ref().map_or(0, |message| message.bytes());
-        (payload + metadata + key + order + unique + wait + message) as u64 + on_cancel
+        (payload + metadata + key + order + unique + wait + message) as u64 + hooks
     }
 }
 

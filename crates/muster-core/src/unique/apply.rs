@@ -75,11 +75,11 @@ impl Core {
         }
     }
 
-    /// Returns whether a waiting job can take the payload of a later enqueue. A job that has opened waits is in progress,
-    /// even while it is suspended, and the parent of a step's child needs the result for its own payload.
+    /// Returns whether a waiting job can take the payload of a later enqueue. A job that has opened waits or has
+    /// continued is in progress, even while it waits, and the parent of a step's child needs the result for its own payload.
     fn accepts_new_payload(&self, number: JobRef) -> bool {
-        let spec = &self.jobs[number].spec;
-        !self.steps.has_waits(spec.id) && spec.parent_step().is_none()
+        let job = &self.jobs[number];
+        !self.steps.has_waits(job.spec.id) && job.generation() == 0 && job.spec.parent_step().is_none()
     }
 
     /// Returns whether a running job was asked to stop, and therefore cannot stand in for a new enqueue.
@@ -212,6 +212,9 @@ impl Core {
         let own = Arc::make_mut(&mut job.spec);
         own.payload.clone_from(&spec.payload);
         own.set_blob(None);
+        if let Some(hook) = spec.on_failure() {
+            own.extras.get_or_insert_default().on_failure = Some(Box::new(hook.clone()));
+        }
         // Keep the schedule's metadata, by which the schedule recognises the job when it finishes.
         let run = if renews { own.run_of() } else { own.scheduled_by() };
         let marks = run.map(|(name, instant)| marks(name.into(), instant.into()));
@@ -428,6 +431,7 @@ impl Core {
             suspect: None,
             suspensions: 0,
             awaited_steps: 0,
+            function: None,
         };
         self.entry.events.push(Event::CallMerged(Arc::new(row)));
     }

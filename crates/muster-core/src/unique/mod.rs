@@ -289,6 +289,11 @@ impl Core {
         });
     }
 
+    /// Releases the unique key of `spec` if `holder` holds it.
+    pub(crate) fn release_key(&mut self, tenant: TenantRef, spec: &JobSpec, holder: JobId) {
+        self.free_if_held(key_of(tenant, spec), holder);
+    }
+
     fn free_if_held(&mut self, key: Option<Key>, holder: JobId) {
         let held = |key: &Key| self.unique.taken.get(key).is_some_and(|taken| taken.holder == holder);
         if let Some(key) = key.filter(held) {

@@ -393,6 +393,7 @@ impl Resolver {
                         result: Bytes::from_static(b"7"),
                         ..Step::default()
                     },
+                    after: None,
                 }))
             }
             Act::Quiet(at) => Command::QuietSession {
@@ -564,6 +565,7 @@ impl Resolver {
                     payload: None,
                     replay: false,
                     include_older: false,
+                    keep_steps: false,
                 };
                 self.request(DeadCommand::Redrive(Box::new(redrive)).into())
             }

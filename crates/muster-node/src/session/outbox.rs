@@ -360,6 +360,8 @@ mod tests {
             suspensions: 0,
             parents: Vec::new(),
             precaution: None,
+            function: None,
+            level: muster_core::LEVEL_MAX,
         }
     }
 

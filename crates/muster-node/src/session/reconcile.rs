@@ -48,6 +48,7 @@ pub(crate) async fn reconcile(context: &Context) {
     }
     let mut leased: HashMap<SessionId, Vec<Assignment>> = HashMap::new();
     let mut cancelled = HashSet::new();
+    let level = read(consensus, muster_core::Core::level).unwrap_or_default();
     let tenants = read(consensus, muster_core::Core::tenants).unwrap_or_default();
     for tenant in tenants.iter().filter(|tenant| tenant.live.running > 0) {
         let filter = JobFilter {
@@ -61,7 +62,7 @@ pub(crate) async fn reconcile(context: &Context) {
             });
             let Some((rows, next)) = page else { return };
             for row in rows {
-                let assignment = assignment(&row, context.options.node);
+                let assignment = assignment(&row, context.options.node, level);
                 if let Some(assignment) = assignment.filter(|job| links.contains_key(&job.session)) {
                     cancelled.extend(row.cancel_asked.then_some(assignment.lease));
                     leased.entry(assignment.session).or_default().push(assignment);
@@ -104,7 +105,7 @@ pub(crate) async fn reconcile(context: &Context) {
     }
 }
 
-fn assignment(row: &JobRow, node: muster_core::NodeId) -> Option<Assignment> {
+fn assignment(row: &JobRow, node: muster_core::NodeId, level: u32) -> Option<Assignment> {
     let lease = row.lease?;
     Some(Assignment {
         session: lease.session,
@@ -121,5 +122,7 @@ fn assignment(row: &JobRow, node: muster_core::NodeId) -> Option<Assignment> {
         suspensions: row.suspensions,
         parents: Vec::new(),
         precaution: row.precaution(),
+        function: row.function.clone(),
+        level,
     })
 }

@@ -5,13 +5,13 @@ use muster_core::{Assignment, AttemptOutcome, AttemptReport, EventWait, JobError
 
 /// An upper bound on the encoded size of a job's ids, numbers and timestamps in a message to a worker, including the
 /// framing of all its fields.
-const FIXED: usize = 320;
+const FIXED: usize = 352;
 /// The encoding overhead, in bytes, of one repeated element in a message to a worker, such as a metadata pair or a
 /// limit key.
 const FRAMING: usize = 16;
 /// An upper bound on the encoded size of the ids, numbers and timestamps of a step other than a function's result,
 /// including the framing of all its fields.
-const RECORD_FIXED: usize = 192;
+const RECORD_FIXED: usize = 224;
 
 /// Returns an upper bound on the size of a job in a message to its worker.
 pub fn message_bytes(job: &Assignment) -> usize {
@@ -36,7 +36,7 @@ pub fn message_bytes(job: &Assignment) -> usize {
 /// Returns an upper bound on the bytes that a step or signal adds to the message to its job's worker.
 fn step_bytes(step: &Step) -> usize {
     let fixed = if step.is_function_result() {
-        FRAMING
+        2 * FRAMING
     } else {
         RECORD_FIXED
     };

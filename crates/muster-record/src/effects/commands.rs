@@ -86,10 +86,8 @@ pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, comman
                 effects.extend(starved(rows, report, *reply));
                 effects.push(reported(report, *reply));
                 effects.extend(steps::suspension(report, *reply));
-                if let (
-                    AttemptOutcome::SucceededWith { children, .. },
-                    ReportReply::Accepted(_) | ReportReply::SuccessStored,
-                ) = (&report.outcome, reply)
+                if let (Some(children), ReportReply::Accepted(_) | ReportReply::SuccessStored) =
+                    (children(report), reply)
                 {
                     effects.push(Effect::Children {
                         job: report.job.into(),
@@ -161,7 +159,7 @@ pub(super) fn command_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, comman
                 })));
             }
         }
-        (Command::KeepStep(report), Reply::Done) => effects.push(Effect::StepKept {
+        (Command::KeepStep(report), Reply::Done | Reply::Steps(_)) => effects.push(Effect::StepKept {
             job: report.job.into(),
             fence: report.lease.fence(),
             step: step(&report.step),
@@ -352,9 +350,17 @@ pub(super) fn accepted<'e>(
     }
 }
 
+/// Returns the follow-up jobs in a report, if it has any.
+fn children(report: &AttemptReport) -> Option<&[JobSpec]> {
+    match &report.outcome {
+        AttemptOutcome::SucceededWith { children, .. } => Some(children),
+        AttemptOutcome::Completed(success) if !success.children.is_empty() => Some(&success.children),
+        _ => None,
+    }
+}
+
 fn rejected_children(rows: &Rows<'_>, report: &AttemptReport, reply: ReportReply) -> Option<Effect> {
-    let (AttemptOutcome::SucceededWith { children, .. }, ReportReply::Accepted(state)) = (&report.outcome, reply)
-    else {
+    let (Some(children), ReportReply::Accepted(state)) = (children(report), reply) else {
         return None;
     };
     let how = match state {

@@ -155,10 +155,10 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
             let by = (call.merged_into).filter(|by| *by != call.spec.id && call.spec.origin != Origin::Parent);
             effects.extend(by.map(|by| Effect::Absorbed { by: by.into() }));
         }
-        Event::StepChanged(row) => effects.push(Effect::StepChanged {
+        Event::StepChanged(row) => effects.extend(StepRecord::of(&row.step).map(|step| Effect::StepChanged {
             job: row.job.into(),
-            step: Box::new(StepRecord::of(&row.step)),
-        }),
+            step: Box::new(step),
+        })),
         Event::BatchChanged(changed) => effects.extend(batches_and_events::batch_changed(changed)),
         Event::Ticked(ticked) => ticked_effects(effects, core, ticked),
     }

@@ -20,7 +20,9 @@ use crate::{Counts, Effect, Enqueued, Given, How, Id, StepRecord, rollouts_and_a
 /// Converts a reported attempt outcome to its form in a test history.
 pub fn how(outcome: &AttemptOutcome) -> How {
     match outcome {
-        AttemptOutcome::Succeeded { .. } | AttemptOutcome::SucceededWith { .. } => How::Succeeded,
+        AttemptOutcome::Succeeded { .. } | AttemptOutcome::SucceededWith { .. } | AttemptOutcome::Completed(_) => {
+            How::Succeeded
+        }
         AttemptOutcome::Failed { retryable: false, .. } | AttemptOutcome::StepsFailed { .. } => How::FailedForGood,
         AttemptOutcome::Failed { retry_after, .. } => How::Failed {
             retry_after_ms: *retry_after,
@@ -289,7 +291,7 @@ fn granted(effects: &mut Vec<Effect>, assignment: &Assignment) {
     let given = Given {
         checkpoint: checkpoint(&assignment.checkpoint),
         steps: functions.map(step).collect(),
-        timeline: assignment.steps.iter().map(StepRecord::of).collect(),
+        timeline: assignment.steps.iter().filter_map(StepRecord::of).collect(),
         parents: assignment
             .parents
             .iter()

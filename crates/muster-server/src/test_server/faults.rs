@@ -272,7 +272,7 @@ impl Faults {
     fn discards_report(&self, raft: &Raft, report: &AttemptReport) -> bool {
         let is_success = matches!(
             report.outcome,
-            AttemptOutcome::Succeeded { .. } | AttemptOutcome::SucceededWith { .. }
+            AttemptOutcome::Succeeded { .. } | AttemptOutcome::SucceededWith { .. } | AttemptOutcome::Completed(_)
         );
         Attempt::find(raft, report.job, report.lease).is_some_and(|attempt| {
             self.discards(FaultType::DuplicateDelivery, &attempt)

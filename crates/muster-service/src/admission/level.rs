@@ -83,8 +83,10 @@ pub(crate) fn new_enqueue_option(job: &v1::JobSpec) -> Option<RequiredLevel> {
     let list = matches!(policy, Some(v1::backoff::Policy::List(_)))
         .then_some(RequiredLevel::for_field(Feature::BackoffList, "backoff.list"));
     let on_cancel = || job.on_cancel.as_deref().and_then(new_enqueue_option);
-    max_wait
-        .map(|_| RequiredLevel::for_field(Feature::UniqueMaxWait, "unique.max_wait"))
+    let on_failure = job.on_failure.as_ref();
+    on_failure
+        .map(|_| RequiredLevel::for_field(Feature::FailureHooks, "on_failure"))
+        .or(max_wait.map(|_| RequiredLevel::for_field(Feature::UniqueMaxWait, "unique.max_wait")))
         .or(list)
         .or_else(on_cancel)
 }

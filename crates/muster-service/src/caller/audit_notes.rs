@@ -249,8 +249,8 @@ impl Notes {
 
     /// Buffers an audit record that the caller read a job's payload, result or other data, if the job has any.
     pub(crate) fn record_job_read(&self, access: &Access, job: &JobRow) {
-        let on_cancel = job.spec.extras.as_ref().and_then(|extras| extras.on_cancel.as_ref());
-        if on_cancel.is_none_or(|next| next.payload.data.is_empty())
+        let mut hooks = job.spec.extras.iter().flat_map(|extras| extras.hooks());
+        if hooks.all(|hook| hook.payload.data.is_empty())
             && job.spec.payload.data.is_empty()
             && job.spec.blob().is_none()
             && job.spec.wait().is_none()

@@ -96,12 +96,10 @@ pub(crate) fn job(row: &JobRow) -> v1::Job {
         metadata: metadata_with_attributes(&row.spec),
         attempt_history: attempts::ended(row),
         attempts_left_out: row.past.left_out,
-        steps: match row.state {
-            JobState::Succeeded => Vec::new(),
-            _ => steps::function_results(&row.steps),
-        },
+        steps: steps::function_results(if steps::has_results(row) { &row.steps } else { &[] }),
         timeline: steps::timeline(row, true),
         on_cancel_job: on_cancel(&row.spec).map(|next| options::spec(next, true)),
+        on_failure_job: row.spec.on_failure().map(|hook| options::spec(hook, true)),
         event: events::received(&row.spec, true).map(Box::new),
         ..job_with_details(row)
     }
@@ -219,6 +217,11 @@ pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
         suspended: row.awaited_steps > 0,
         suspensions: row.suspensions,
         parent_step: spec.parent_step().map(ToString::to_string).unwrap_or_default(),
+        generation: row.generation(),
+        unread_signals: row.unread_signals() as u32,
+        successor: id(row.successor()),
+        on_failure: id(spec.on_failure().map(|_| spec.id.failure_hook())),
+        on_failure_job: spec.on_failure().map(|hook| options::spec(hook, false)),
     }
 }
 

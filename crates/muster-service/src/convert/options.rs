@@ -52,6 +52,7 @@ pub(crate) fn spec(spec: &JobSpec, with_payload: bool) -> v1::JobSpec {
         heartbeat_timeout: convert::some_millis(spec.heartbeat_timeout()),
         deadline: convert::some_millis(spec.deadline()),
         on_cancel: on_cancel(spec).map(|next| Box::new(self::spec(next, with_payload))),
+        on_failure: spec.on_failure().map(|hook| Box::new(self::spec(hook, with_payload))),
         ..v1::JobSpec::default()
     }
 }
@@ -132,6 +133,7 @@ pub(crate) fn defaults(defaults: &JobDefaults) -> Option<v1::JobDefaults> {
         unique_until: unique_until.into(),
         unique_hold_for,
         on_conflict: defaults.on_conflict.map(on_conflict).unwrap_or_default().into(),
+        retain_steps: defaults.retain_steps == Some(true),
     })
 }
 

@@ -63,6 +63,14 @@ fn of_rollout(
             ),
             format!("start a worker of another build, or wait until the jobs fall back to the build {build}"),
         ),
+        RolloutRule::AwaitsDecision => (
+            Cause::Unspecified,
+            0,
+            format!(
+                "these jobs have stored steps on the new build {build}, have failed there, and have one attempt left"
+            ),
+            format!("run `muster rollout rollback {target}` or `muster rollout promote {target}`"),
+        ),
     };
     v1::RoutingProblem {
         cause: cause.into(),

@@ -8,6 +8,7 @@ use muster_proto::v1;
 use super::jobs::{id, metadata_with_attributes, ordering_key, pairs, parent, payload, sequence, state};
 use super::time::{TimeOfDay, millis, some_millis};
 use super::{attempts, events, routing, steps};
+use crate::bounds::SIGNALS_LABEL;
 
 /// Converts the numbers of worker sessions that meet each of a job's requirements to protobuf.
 pub(crate) fn worker_match(workers: &WorkerMatch) -> v1::WorkerMatch {
@@ -48,6 +49,8 @@ pub(crate) fn worker(view: &SessionView, time: TimeOfDay) -> v1::WorkerInfo {
     let row = &view.row;
     let class = &row.spec.class;
     let texts = |names: &[Name]| names.iter().map(ToString::to_string).collect();
+    let mut labels = pairs(&class.labels);
+    labels.remove(SIGNALS_LABEL);
     v1::WorkerInfo {
         session_id: session_id(row.spec.session.0),
         name: row.spec.worker.to_string(),
@@ -59,7 +62,7 @@ pub(crate) fn worker(view: &SessionView, time: TimeOfDay) -> v1::WorkerInfo {
         },
         queues: texts(&class.queues),
         kinds: class.kinds.iter().map(kind).collect(),
-        labels: pairs(&class.labels),
+        labels,
         opened_at: time.of(row.opened_at),
         running: view.running,
         credits: u32::try_from(row.credit_total.saturating_sub(row.granted_total)).unwrap_or(u32::MAX),
@@ -115,7 +118,7 @@ pub(crate) fn session_id(id: u128) -> String {
 pub(crate) fn leased(assignment: &muster_core::Assignment, now: Timestamp) -> v1::LeasedJob {
     let spec = &assignment.spec;
     let time = TimeOfDay(assignment.clock_offset);
-    let others = assignment.steps.iter().filter(|step| !step.is_function_result());
+    let function = assignment.function.as_deref();
     v1::LeasedJob {
         id: spec.id.to_string(),
         tenant: spec.tenant.to_string(),
@@ -137,9 +140,12 @@ pub(crate) fn leased(assignment: &muster_core::Assignment, now: Timestamp) -> v1
         checkpoint: assignment.checkpoint.clone(),
         checkpoint_json: None,
         steps: steps::function_results(&assignment.steps),
-        timeline: others
-            .map(|step| steps::record(step, assignment.suspensions, time))
-            .collect(),
+        timeline: steps::other_records(&assignment.steps, assignment.suspensions, time),
+        failed_job: steps::failed_job(&assignment.steps, time).map(Box::new),
+        feature_level: assignment.level,
+        linger: function.and_then(|function| some_millis(function.linger)),
+        rechecks: function.map_or(0, |function| function.rechecks),
+        generation: function.map_or(0, |function| function.generation),
         heartbeat_timeout: some_millis(spec.heartbeat_timeout()),
         parents: assignment.parents.iter().map(parent).collect(),
         batch: id(spec.batch().map(|place| place.batch)),
@@ -225,6 +231,9 @@ mod tests {
             completed_at: u64::MAX >> 8,
             until: u64::MAX >> 8,
             awaited_by: 1,
+            ordered: true,
+            duration: u64::MAX >> 24,
+            arguments_digest: u64::MAX,
             source: muster_core::StepSource::Child {
                 job: JobId(1),
                 kind: name(7).into(),
@@ -254,6 +263,13 @@ mod tests {
                 parents: Vec::new(),
                 spec: std::sync::Arc::new(validate::job_spec(job, &mut context).expect("valid")),
                 precaution: None,
+                function: Some(Box::new(muster_core::FunctionState {
+                    linger: u64::MAX >> 24,
+                    rechecks: u32::MAX,
+                    generation: u32::MAX,
+                    ..Default::default()
+                })),
+                level: muster_core::LEVEL_MAX,
             };
             // In a frame, each job is preceded by its tag and length.
             let frame = v1::NodeFrame {

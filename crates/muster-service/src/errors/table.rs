@@ -189,6 +189,12 @@ errors! {
              while its parent is dead, cancelled or expired", state_name(*state)
         ) facts(job = job, parent = parent);
     }
+    FailureHandled "FAILURE_HANDLED" FailedPrecondition {
+        FailureHandled(job: JobId) => (
+            "the on_failure job of job {job} may have undone its steps; use --from-step NAME to run steps again, or --keep-steps \
+             to skip the completed ones"
+        ) facts(job = job);
+    }
     JobFinished "JOB_FINISHED" FailedPrecondition {
         @[Refused(Refusal::JobFinished { job, state })] facts(job = job, state = state_name(*state));
     }
@@ -240,6 +246,12 @@ errors! {
     }
     SignalConflict "SIGNAL_CONFLICT" AlreadyExists {
         @[Refused(Refusal::SignalConflict(id))] facts(signal = id);
+    }
+    HolderStopping "HOLDER_STOPPING" Unavailable {
+        @[Refused(Refusal::HolderStopping(job))] facts(job = job) retry(RETRY_SOON);
+    }
+    MailboxFull "MAILBOX_FULL" ResourceExhausted {
+        @[Refused(Refusal::MailboxFull { job, signals, bytes })] facts(job = job, signals = signals, bytes = bytes) retry(RETRY_SOON);
     }
     SessionClosed "SESSION_CLOSED" FailedPrecondition {
         @[Refused(Refusal::SessionClosed)];

@@ -38,6 +38,7 @@ pub(crate) fn defaults(given: v1::JobDefaults) -> Result<JobDefaults, Violation>
         on_conflict: (given.on_conflict != 0)
             .then(|| unique::on_conflict("on_conflict", given.on_conflict))
             .transpose()?,
+        retain_steps: given.retain_steps.then_some(true),
     };
     defaults.check()?;
     Ok(defaults)

@@ -66,11 +66,18 @@ impl Context {
 /// Validates one job from a request, and converts it to the state machine's `JobSpec`. Field names in errors are
 /// relative to the job.
 pub(crate) fn job_spec(mut job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violation> {
-    let on_cancel = job.on_cancel.take();
+    let (on_cancel, on_failure) = (job.on_cancel.take(), job.on_failure.take());
     let mut spec = plain_spec(job, context)?;
-    if let Some(next) = on_cancel {
-        let next = on_cancel_spec(*next, &spec, context).map_err(|violation| violation.within("on_cancel"))?;
-        spec.extras.get_or_insert_default().on_cancel = Some(Box::new(next));
+    if let Some(hook) = on_cancel {
+        let allowed = "no value, because the job is enqueued by the cancellation";
+        let mut hook = hook_spec(*hook, allowed, context).map_err(|violation| violation.within("on_cancel"))?;
+        hook.follow_cancel_of(spec.id);
+        spec.extras.get_or_insert_default().on_cancel = Some(Box::new(hook));
+    }
+    if let Some(hook) = on_failure {
+        let allowed = "no value, because the job is enqueued by the failure";
+        let hook = hook_spec(*hook, allowed, context).map_err(|violation| violation.within("on_failure"))?;
+        spec.extras.get_or_insert_default().on_failure = Some(Box::new(without_identity(hook)));
     }
     Ok(spec)
 }
@@ -85,34 +92,39 @@ pub(crate) fn template(job: v1::JobSpec, context: &mut Context) -> Result<JobSpe
     field::absent(&given, "no value, because it is assigned when the job is created")?;
     let spec = job_spec(job, context)?;
     spec.check_template()?;
-    Ok(JobSpec {
+    Ok(without_identity(spec))
+}
+
+/// Removes the generated values from a job that gets them when the cluster creates it.
+fn without_identity(spec: JobSpec) -> JobSpec {
+    JobSpec {
         id: JobId(0),
         seed: 0,
         history_searched: 0,
         ..spec
-    })
+    }
 }
 
-/// Validates the job that is enqueued if `parent` is cancelled.
-fn on_cancel_spec(job: v1::JobSpec, parent: &JobSpec, context: &mut Context) -> Result<JobSpec, Violation> {
+/// Validates an `on_cancel` or `on_failure` job. `allowed` is the explanation for the fields that it cannot have.
+fn hook_spec(job: v1::JobSpec, allowed: &str, context: &mut Context) -> Result<JobSpec, Violation> {
     let given = [
         ("id", !job.id.is_empty()),
         ("idempotency_key", !job.idempotency_key.is_empty()),
         ("run_at", job.run_at.is_some()),
         ("on_cancel", job.on_cancel.is_some()),
+        ("on_failure", job.on_failure.is_some()),
         ("unique", job.unique.is_some()),
         ("batch", !job.batch.is_empty()),
         ("wait_for", job.wait_for.is_some()),
-        ("tenant", !job.tenant.is_empty() && *job.tenant != *parent.tenant),
+        ("tenant", !job.tenant.is_empty() && *job.tenant != *context.tenant),
     ];
-    field::absent(&given, "no value, because the job is enqueued by the cancellation")?;
+    field::absent(&given, allowed)?;
     // This job is stored in the log with its parent, so it cannot have a large payload.
     let large = std::mem::take(&mut context.large);
     let spec = plain_spec(job, context);
     context.large = large;
     let mut spec = spec?;
     spec.origin = Origin::Cancel;
-    spec.follow_cancel_of(parent.id);
     Ok(spec)
 }
 

@@ -11,6 +11,7 @@ pub(crate) mod large_payload;
 mod limit;
 mod log;
 pub(crate) mod retention;
+mod signal;
 mod step;
 mod tenant;
 mod unique;
@@ -25,6 +26,7 @@ pub(crate) use field::{
 };
 pub(crate) use job::{Context, job_spec, ordering_key, priority, states, template};
 pub(crate) use limit::{level, limit, limit_key, limiter_name, rate_limit, selector};
-pub(crate) use step::{StepChildren, function_step, new_steps, signal};
+pub(crate) use signal::{signal, start_job};
+pub(crate) use step::{StepChildren, amendments, function_step, new_steps};
 pub(crate) use tenant::{create_tenant, update_tenant};
 pub(crate) use worker::{abandoned, fetch, frame, hello, invalid_report, note, unary_report};

@@ -1,26 +1,33 @@
-//! Validates the steps of a handler, and the signals that are sent to a job.
+//! Validates the steps and suspensions of a handler.
 
 use bytes::Bytes;
 use muster_core::ranges::{STEP_NAME_MAX, STEP_WAIT_MAX, STEPS_MAX};
-use muster_core::{AttemptOutcome, Name, NewSignal, NewStep, NewWait, RequestId, Step, StepId};
+use muster_core::{Activity, Amendment, AttemptOutcome, LeaseId, Name, NewStep, NewWait, Step, StepId};
 use muster_proto::v1;
 
 use super::field;
-use super::job::{Context, payload};
-use super::large_payload::LargePayloadPolicy;
 use super::worker::job_error;
-use crate::bounds::{EVENT_KEY_BYTES_MAX, SIGNAL_ID_BYTES_MAX};
+use crate::bounds::{BUSY_BYTES_MAX, EVENT_KEY_BYTES_MAX, SPAN_MAX};
 use crate::errors::Violation;
 
+/// The maximum number of amendments in one call.
+const AMENDMENTS_MAX: usize = 1_000;
+
 /// Validates the outcome of a function step. If there is an error, the result is ignored, whatever its size.
-pub(crate) fn function_step(step: Option<v1::Step>, error: Option<v1::JobError>) -> Result<Step, Violation> {
-    let given = step.ok_or_else(|| field::required("step", "a step with a name"))?;
+pub(crate) fn function_step(request: v1::KeepStepRequest) -> Result<Step, Violation> {
+    let given = request
+        .step
+        .ok_or_else(|| field::required("step", "a step with a name"))?;
     let mut step = Step {
         name: given.name.into(),
+        ordered: given.ordered,
+        // The duration is only displayed, so an invalid one must not lose the result.
+        duration: field::span("duration", request.duration.as_ref(), 0, SPAN_MAX, 0).unwrap_or(0),
+        retried: request.retried && request.error.is_some(),
         ..Step::default()
     };
-    if error.is_some() {
-        step.error = Some(Box::new(job_error(error).without_details()));
+    if request.error.is_some() {
+        step.error = Some(Box::new(job_error(request.error).without_details()));
     } else {
         // Copy the result, because a slice would keep the whole message in memory for the lifetime of the job.
         step.result = Bytes::copy_from_slice(&given.result);
@@ -47,7 +54,7 @@ pub(crate) fn new_steps(given: Vec<v1::NewStep>) -> Result<(Vec<NewStep>, StepCh
 fn new_step(step: v1::NewStep) -> Result<(NewStep, Option<v1::JobSpec>), Violation> {
     use v1::new_step::Wait;
     let name = step_name("name", &step.name)?;
-    let mut job = None;
+    let (mut job, mut arguments_digest) = (None, 0);
     let wait = match step.wait {
         None => return Err(field::required("wait", "one of timer, event, child and signal")),
         Some(Wait::Timer(timer)) => timer_wait(timer)?,
@@ -60,6 +67,7 @@ fn new_step(step: v1::NewStep) -> Result<(NewStep, Option<v1::JobSpec>), Violati
         },
         Some(Wait::Child(child)) => {
             job = Some(child.job.ok_or_else(|| field::required("child.job", "a job"))?);
+            arguments_digest = child.arguments_digest;
             NewWait::Child { detached: child.detach }
         }
         Some(Wait::Signal(signal)) if signal.number == 0 => {
@@ -70,7 +78,16 @@ fn new_step(step: v1::NewStep) -> Result<(NewStep, Option<v1::JobSpec>), Violati
             timeout: field::span("signal.timeout", signal.timeout.as_ref(), 1, STEP_WAIT_MAX, 0)?,
         },
     };
-    Ok((NewStep { name, wait }, job))
+    let ordered = step.ordered;
+    Ok((
+        NewStep {
+            name,
+            wait,
+            ordered,
+            arguments_digest,
+        },
+        job,
+    ))
 }
 
 fn timer_wait(timer: v1::TimerStep) -> Result<NewWait, Violation> {
@@ -85,16 +102,49 @@ fn timer_wait(timer: v1::TimerStep) -> Result<NewWait, Violation> {
 /// Validates the size of a report that suspends a job. The state machine checks it against the job's steps.
 pub(super) fn suspension(suspended: v1::Suspended) -> Result<AttemptOutcome, Violation> {
     check_count("suspended.steps", suspended.steps.len())?;
-    let mut steps = Vec::with_capacity(suspended.steps.len());
-    for step in &suspended.steps {
-        steps.push(StepId {
-            signal: step.signal_number,
-            name: step_name("suspended.steps.name", &step.name)?,
-        });
-    }
+    let steps = step_ids("suspended.steps.name", &suspended.steps)?;
     let all = steps.len() as u32;
     let count = field::number("suspended.count", suspended.count, 1, all, all)?;
-    Ok(AttemptOutcome::Suspended { steps, count })
+    let recheck_after = suspended.recheck_after.as_ref();
+    let activity = Activity {
+        linger: field::span("suspended.linger", suspended.linger.as_ref(), 0, SPAN_MAX, 0)?,
+        recheck_after: field::span("suspended.recheck_after", recheck_after, 1, STEP_WAIT_MAX, 0)?,
+        busy: field::truncate_utf8(&suspended.busy, BUSY_BYTES_MAX).into(),
+    };
+    let activity = (activity != Activity::default()).then(|| Box::new(activity));
+    Ok(AttemptOutcome::Suspended { steps, count, activity })
+}
+
+/// Validates what a worker has learned about the handlers of the jobs that it has suspended.
+pub(crate) fn amendments(given: &[v1::SuspensionAmendment]) -> Result<Vec<Amendment>, Violation> {
+    if given.is_empty() {
+        return Err(field::required(
+            "amendments",
+            &format!("1 to {AMENDMENTS_MAX} amendments"),
+        ));
+    }
+    field::count("amendments", given.len(), AMENDMENTS_MAX)?;
+    let amendment = |given: &v1::SuspensionAmendment| {
+        Ok::<_, Violation>(Amendment {
+            job: field::job_id("job_id", &given.job_id)?,
+            lease: LeaseId::from_fence(given.fence),
+            is_final: given.is_final,
+            linger: field::span("linger", given.linger.as_ref(), 0, SPAN_MAX, 0)?,
+            busy: field::truncate_utf8(&given.busy, BUSY_BYTES_MAX).into(),
+        })
+    };
+    let all = given.iter().enumerate();
+    all.map(|(at, given)| amendment(given).map_err(|violation| violation.within(&format!("amendments[{at}]"))))
+        .collect()
+}
+
+pub(super) fn step_ids(name_field: &str, given: &[v1::StepId]) -> Result<Vec<StepId>, Violation> {
+    let id = |step: &v1::StepId| {
+        let name = step_name(name_field, &step.name)?;
+        let signal = step.signal_number;
+        Ok(StepId { signal, name })
+    };
+    given.iter().map(id).collect()
 }
 
 /// Converts the names of the steps whose failure a handler did not handle. Names that no step can have are dropped, so
@@ -104,26 +154,7 @@ pub(super) fn failed_steps(names: Vec<String>) -> Vec<Name> {
     valid.take(STEPS_MAX).map(Name::from).collect()
 }
 
-/// Validates a signal. A signal without an id is identified by the id of its call.
-pub(crate) fn signal(request: v1::SignalJobRequest, tenant: &Name, call: RequestId) -> Result<NewSignal, Violation> {
-    // A signal has its own size limit, so the tenant's limit on the payloads of jobs does not apply.
-    let mut context = Context::new(0, 0);
-    context.use_tenant(tenant, u32::MAX);
-    let signal = NewSignal {
-        tenant: tenant.clone(),
-        job: field::job_id("id", &request.id)?,
-        id: match request.signal_id.as_str() {
-            "" => call.to_string().into(),
-            given => field::text("signal_id", given, SIGNAL_ID_BYTES_MAX)?,
-        },
-        name: step_name("name", &request.name)?,
-        payload: payload(request.payload, LargePayloadPolicy::default(), &mut context)?,
-    };
-    signal.check()?;
-    Ok(signal)
-}
-
-fn step_name(field: &str, name: &str) -> Result<Name, Violation> {
+pub(super) fn step_name(field: &str, name: &str) -> Result<Name, Violation> {
     if name.is_empty() {
         return Err(field::required(field, &format!("1 to {STEP_NAME_MAX} bytes")));
     }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use muster_core::{
-    ANY_KIND, AttemptOutcome, AttemptReport, JobError, JobId, KindVersions, LeaseId, Name, Note, Progress, WorkerClass,
-    is_name,
+    ANY_KIND, AttemptOutcome, AttemptReport, JobError, JobId, KindVersions, LeaseId, Name, Note, Progress, Success,
+    WorkerClass, is_name,
 };
 use muster_node::{Reconnect, SessionHello, SessionInput};
 use muster_proto::v1;
@@ -13,7 +13,7 @@ use muster_raft::AbandonedAttempt;
 
 use super::limit::limit_key;
 use super::log::new_lines;
-use super::{field, step};
+use super::{field, signal, step};
 use crate::bounds::{
     CHECKPOINT_BYTES_MAX, CREDITS_MAX, ERROR_CLASS_BYTES_MAX, ERROR_DETAILS_BYTES_MAX, ERROR_MESSAGE_BYTES_MAX,
     FETCH_SLOTS_MAX, MESSAGE_BYTES_MAX, PROGRESS_MESSAGE_BYTES_MAX, PROGRESS_UNIT_BYTES_MAX, RESULT_BYTES_MAX,
@@ -27,13 +27,17 @@ use crate::errors::Violation;
 /// is the tenant of the call.
 pub(crate) fn hello(hello: v1::WorkerHello, tenant: &Name) -> Result<SessionHello, Violation> {
     let name = if hello.name.is_empty() { "worker" } else { &hello.name };
+    let mut labels = field::labels("hello.labels", hello.labels)?;
+    if hello.reports_signals {
+        signal::add_signals_label(&mut labels);
+    }
     Ok(SessionHello {
         name: field::text("hello.name", name, WORKER_NAME_BYTES_MAX)?,
         class: WorkerClass {
             tenants: tenants(&hello.tenants, tenant)?,
             queues: queues(&hello.queues)?,
             kinds: kinds(&hello.kinds)?,
-            labels: field::labels("hello.labels", hello.labels)?,
+            labels,
             slots: field::number("hello.slots", hello.slots, 1, CREDITS_MAX, 1)?,
             sqs_only: false,
         },
@@ -116,6 +120,7 @@ pub(crate) fn fetch(request: v1::FetchJobsRequest, tenant: &Name) -> Result<Sess
         slots,
         message_bytes_max: MESSAGE_BYTES_MAX as u32,
         confirms_starts: request.confirms_starts,
+        reports_signals: request.reports_signals,
         ..v1::WorkerHello::default()
     };
     hello(worker, tenant).map_err(|violation| Violation {
@@ -256,7 +261,7 @@ fn report(report: v1::AttemptReport) -> AttemptReport {
     use v1::attempt_report::Outcome;
     // Do not retry after an invalid success report. The next attempt would repeat the work, and its result would be
     // rejected too.
-    let retryable = !matches!(report.outcome, Some(Outcome::Succeeded(_)));
+    let retryable = !matches!(report.outcome, Some(Outcome::Succeeded(_) | Outcome::Continued(_)));
     AttemptReport {
         // If the id is missing or invalid, the session finds the job by its lease.
         job: field::job_id("job_id", &report.job_id).unwrap_or(JobId(0)),
@@ -328,9 +333,18 @@ fn outcome(outcome: Option<v1::attempt_report::Outcome>) -> Result<AttemptOutcom
         Some(Outcome::Succeeded(succeeded)) => {
             field::within_bytes("succeeded.result", succeeded.result.len(), RESULT_BYTES_MAX)?;
             // Copy the result, so that a small result does not keep the whole frame in memory.
-            AttemptOutcome::Succeeded {
-                result: Bytes::copy_from_slice(&succeeded.result),
+            let result = Bytes::copy_from_slice(&succeeded.result);
+            match &succeeded.read_signals {
+                None => AttemptOutcome::Succeeded { result },
+                Some(read) => AttemptOutcome::Completed(Box::new(Success {
+                    result,
+                    read_signals: Some(signal::read_signals(read).map_err(|violation| violation.within("succeeded"))?),
+                    ..Success::default()
+                })),
             }
+        }
+        Some(Outcome::Continued(continued)) => {
+            signal::continuation(*continued).map_err(|violation| violation.within("continued"))?
         }
         Some(Outcome::Failed(failed)) if failed.crashed => AttemptOutcome::Crashed {
             error: job_error(failed.error),

@@ -78,7 +78,12 @@ impl Handler {
             job: assignment.spec.id,
             lease: assignment.lease,
             script: PROFILE.script(&assignment.spec.payload.data),
-            steps: assignment.steps.iter().map(|step| (step.id(), step.clone())).collect(),
+            steps: assignment
+                .steps
+                .iter()
+                .filter(|step| !step.is_internal())
+                .map(|step| (step.id(), step.clone()))
+                .collect(),
             request: 0,
         }
     }
@@ -126,6 +131,7 @@ impl Handler {
             return Some(AttemptOutcome::Suspended {
                 steps: ids,
                 count: count as u32,
+                activity: None,
             });
         }
         complete.sort_by_key(|step| step.position);
@@ -152,6 +158,7 @@ impl Handler {
             job: self.job,
             lease: self.lease,
             step,
+            after: None,
         }))
     }
 
@@ -183,6 +190,8 @@ impl Handler {
             steps.push(NewStep {
                 name: name.clone(),
                 wait,
+                arguments_digest: 0,
+                ordered: false,
             });
         }
         StepCommand::Open(OpenSteps {
@@ -192,6 +201,7 @@ impl Handler {
             steps,
             children,
             after: self.steps.values().map(|step| step.position).max().unwrap_or(0),
+            with_functions: false,
         })
         .into()
     }

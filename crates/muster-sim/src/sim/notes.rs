@@ -28,6 +28,7 @@ pub(super) fn next_note(
             job,
             lease,
             step,
+            after: None,
         }));
     }
     let progress = Progress {

@@ -43,7 +43,7 @@ impl World<'_> {
         };
         for child in spec.unsettled_children() {
             let latest = std::iter::successors(find(child), |row| find(row.spec.id.redriven())).last();
-            spec.settle_child(child, latest.as_deref());
+            spec.settle_child(child, latest.as_deref(), core.level());
         }
     }
 
@@ -126,6 +126,7 @@ impl World<'_> {
             payload: None,
             replay,
             include_older: false,
+            keep_steps: false,
         }))
         .into()
     }

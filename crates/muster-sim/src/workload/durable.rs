@@ -175,5 +175,6 @@ pub(super) fn signal(load: &mut Workload, _: Name, rng: &mut Rng) -> Option<Acti
             data: number.to_string().into(),
             ..Payload::default()
         },
+        history_searched: 0,
     }))
 }

@@ -149,6 +149,7 @@ pub(crate) fn batch() -> CommandBatch {
             job: JobId(1),
             lease: LeaseId { index: 50, position: 2 },
             step: step(),
+            after: None,
         })),
         CancelCommand::SetGrace {
             tenant: "acme".into(),

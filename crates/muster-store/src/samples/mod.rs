@@ -4,6 +4,7 @@ pub(crate) mod batches;
 pub(crate) mod cluster;
 mod commands;
 pub(crate) mod events;
+pub(crate) mod functions;
 pub(crate) mod leases;
 pub(crate) mod operations;
 mod rows;
@@ -123,6 +124,7 @@ fn defaults() -> JobDefaults {
         on_conflict: Some(OnConflict::Debounce),
         heartbeat_timeout: Some(30_000),
         deadline: Some(86_400_000),
+        retain_steps: None,
     }
 }
 
@@ -204,6 +206,7 @@ pub(crate) fn job(number: u64, index: u64) -> JobRow {
         suspect: None,
         suspensions: 0,
         awaited_steps: 0,
+        function: None,
     }
 }
 
@@ -264,6 +267,7 @@ pub(crate) fn dead_group() -> DeadGroup {
         kind: "send-welcome".into(),
         class: "SmtpError".into(),
         message: "mailbox full".into(),
+        children: false,
     }
 }
 
@@ -359,6 +363,7 @@ fn redrive() -> Redrive {
         payload: Some(NewPayload::Merged(Bytes::from_static(b"{\"to\":\"b@example.org\"}"))),
         replay: false,
         include_older: false,
+        keep_steps: false,
     }
 }
 

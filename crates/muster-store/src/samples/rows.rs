@@ -149,9 +149,11 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
                 job: JobId(8),
                 said_at: 0,
                 data: Bytes::new(),
-                success: Some(Box::new(StoredSuccess {
+                success: Some(Box::new(Success {
                     result: Bytes::from_static(b"done"),
                     children: vec![spec(8)],
+                    continuation: None,
+                    read_signals: None,
                 })),
                 sequence: 4,
             }),

@@ -5,8 +5,8 @@ use muster_core::*;
 
 use crate::samples;
 
-const JOB: JobId = JobId(7);
-const LEASE: LeaseId = LeaseId { index: 50, position: 1 };
+pub(super) const JOB: JobId = JobId(7);
+pub(super) const LEASE: LeaseId = LeaseId { index: 50, position: 1 };
 
 fn error() -> JobError {
     JobError {
@@ -16,7 +16,7 @@ fn error() -> JobError {
     }
 }
 
-fn signal() -> Step {
+pub(super) fn signal() -> Step {
     Step {
         name: "approval".into(),
         result: Bytes::from_static(b"{\"by\":\"ada\"}"),
@@ -35,8 +35,9 @@ fn signal() -> Step {
             content_type: "application/json".into(),
             encoding: Encoding::Zstd,
             fingerprint: 0xfeed_beef,
+            has_receipt: false,
         })),
-        is_fatal: false,
+        ..Step::default()
     }
 }
 
@@ -77,7 +78,7 @@ fn steps() -> Vec<Step> {
     ]
 }
 
-fn open() -> OpenSteps {
+pub(super) fn open() -> OpenSteps {
     let waits = [
         NewWait::Sleep(60_000),
         NewWait::SleepUntil(1_700_259_200_000),
@@ -94,10 +95,10 @@ fn open() -> OpenSteps {
             timeout: 90_000,
         },
     ];
-    let steps = waits.into_iter().enumerate().map(|(number, wait)| NewStep {
-        name: format!("wait-{number}").into(),
-        wait,
-    });
+    let steps = waits
+        .into_iter()
+        .enumerate()
+        .map(|(number, wait)| NewStep::new(format!("wait-{number}").into(), wait));
     OpenSteps {
         tenant: "acme".into(),
         job: JOB,
@@ -105,6 +106,7 @@ fn open() -> OpenSteps {
         steps: steps.collect(),
         children: vec![samples::spec(8)],
         after: 4,
+        with_functions: false,
     }
 }
 
@@ -122,6 +124,7 @@ pub(crate) fn batch() -> CommandBatch {
             id: "click-17".into(),
             name: "approval".into(),
             payload: samples::spec(1).payload,
+            history_searched: 0,
         })),
         Command::KeepStep(Box::new(StepReport {
             tenant: "acme".into(),
@@ -132,6 +135,7 @@ pub(crate) fn batch() -> CommandBatch {
                 error: Some(Box::new(error())),
                 ..Step::default()
             },
+            after: None,
         })),
         Command::Report {
             session: SessionId(9),
@@ -139,6 +143,7 @@ pub(crate) fn batch() -> CommandBatch {
                 report(AttemptOutcome::Suspended {
                     steps: vec![signal().id(), StepId::named("cooling-off".into())],
                     count: 1,
+                    activity: None,
                 }),
                 report(AttemptOutcome::StepsFailed {
                     error: error(),

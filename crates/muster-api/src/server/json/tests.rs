@@ -118,6 +118,7 @@ service! {{
     cancel_job CancelJobRequest CancelJobResponse;
     redrive_job RedriveJobRequest RedriveJobResponse;
     signal_job SignalJobRequest SignalJobResponse;
+    signal_with_start SignalWithStartRequest SignalWithStartResponse;
     run_jobs_now RunJobsNowRequest RunJobsNowResponse;
     delete_jobs DeleteJobsRequest DeleteJobsResponse;
     wait_job WaitJobRequest WaitJobResponse;

@@ -208,7 +208,11 @@ impl Context {
             let job: NewJob = *job;
             let call = job.spec.id.clone();
             let job = Some(job.into_sealed_spec(self.steps().codec(), self.tenant(), &call)?);
-            Ok(Wait::Child(v1::ChildStep { job, detach }))
+            Ok(Wait::Child(v1::ChildStep {
+                job,
+                detach,
+                arguments_digest: 0,
+            }))
         };
         self.open_named(name, v1::StepType::Child, wait, decode).await
     }

@@ -40,6 +40,7 @@ impl Context {
         let steps = vec![v1::NewStep {
             name: id.name.clone(),
             wait: Some(wait().map_err(|error| not_opened(&id.name, &error))?),
+            ordered: false,
         }];
         let opened = Box::pin(self.open_steps(steps)).await;
         admitted.finish(opened.is_ok());
@@ -63,6 +64,8 @@ impl Context {
             fence: self.fence(),
             steps,
             after_position: self.steps().waits().timeline(|timeline| timeline.position()),
+            wait: None,
+            with_functions: false,
         };
         let client = self.steps().client().with_tenant(self.tenant())?;
         // The jobs that fill a quota may need this worker's slot, so the handler must not wait for the quota.

@@ -382,7 +382,7 @@ impl Pool {
                 add(&self.counters.failed);
                 journal::child_job_rejected(context);
             }
-            Some(Outcome::Succeeded(_)) => add(&self.counters.succeeded),
+            Some(Outcome::Succeeded(_) | Outcome::Continued(_)) => add(&self.counters.succeeded),
             Some(Outcome::Failed(_)) => {
                 add(&self.counters.failed);
                 if ack.state() == v1::JobState::Dead {
@@ -452,6 +452,7 @@ fn outcome_of(context: &Context, result: Result<Bytes, JobError>) -> Outcome {
             result,
             result_json: None,
             children: std::mem::take(&mut context.children().lock().jobs),
+            read_signals: None,
         }),
         (Err(_), Some(StopReason::Cancel)) => Outcome::Cancelled(v1::AttemptCancelled {}),
         (Err(error), Some(StopReason::Shutdown)) if error.suspension().is_none() => {

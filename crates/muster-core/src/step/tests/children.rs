@@ -286,3 +286,15 @@ fn full_memory_share_rejects_waits_for_events_but_not_awaited_events_in_release_
     assert_eq!(bed.step(1, &named("first")).result, "awaited");
     assert!(error_of(bed.publish_paid(9, "not awaited", 60_000)).contains("memory_limit"));
 }
+
+#[test]
+fn dead_children_form_a_group_of_their_own() {
+    let mut bed = running(job(1));
+    bed.call(1, "pay", job(2));
+    let groups = [2, 1].map(|id| {
+        bed.end(id, failed(false, 0));
+        let row = bed.ended(id);
+        (row.group, row.is_in_group_of_children())
+    });
+    assert!(groups[0].0 != groups[1].0 && groups[0].1 && !groups[1].1, "{groups:?}");
+}

@@ -18,6 +18,7 @@ fn step(job: u128, lease: LeaseId, name: &str, result: &str) -> Command {
             result: Bytes::copy_from_slice(result.as_bytes()),
             ..Step::default()
         },
+        after: None,
     }))
 }
 

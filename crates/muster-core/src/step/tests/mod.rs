@@ -2,7 +2,10 @@
 
 mod children;
 mod function;
+mod hooks;
+mod mailbox;
 mod pacing;
+mod rechecks;
 mod redrive;
 mod signals;
 mod suspension;
@@ -68,10 +71,7 @@ fn error_of(reply: Reply) -> String {
 
 impl Harness {
     fn open_command(&self, job: u128, steps: Vec<(&str, NewWait)>, children: Vec<JobSpec>) -> Command {
-        let step = |(name, wait): (&str, NewWait)| NewStep {
-            name: name.into(),
-            wait,
-        };
+        let step = |(name, wait): (&str, NewWait)| NewStep::new(name.into(), wait);
         let open = OpenSteps {
             tenant: "default".into(),
             job: JobId(job),
@@ -79,6 +79,7 @@ impl Harness {
             steps: steps.into_iter().map(step).collect(),
             children,
             after: 0,
+            with_functions: false,
         };
         StepCommand::Open(open).into()
     }
@@ -103,7 +104,14 @@ impl Harness {
     }
 
     fn await_steps(&mut self, job: u128, steps: Vec<StepId>, count: u32) -> ReportReply {
-        self.end(job, AttemptOutcome::Suspended { steps, count })
+        self.end(
+            job,
+            AttemptOutcome::Suspended {
+                steps,
+                count,
+                activity: None,
+            },
+        )
     }
 
     fn sleep(&mut self, job: u128, name: &str, delay: Millis) {
@@ -122,6 +130,7 @@ impl Harness {
             id: id.into(),
             name: name.into(),
             payload: payload(data),
+            history_searched: 0,
         };
         self.one(StepCommand::Signal(signal).into())
     }
@@ -146,6 +155,7 @@ impl Harness {
 
     fn step_names(&self, job: u128) -> Vec<String> {
         let steps = self.core.steps_of(JobId(job));
-        steps.iter().map(|step| step.name.to_string()).collect()
+        let of_handler = steps.iter().filter(|step| !step.is_internal());
+        of_handler.map(|step| step.name.to_string()).collect()
     }
 }

@@ -12,6 +12,7 @@ fn redrive(bed: &mut Harness, old: &JobRow, finished: &[JobRow], change: impl Fn
         spec.settle_child(
             child,
             finished.iter().find(|job| job.spec.id == child).or(live.as_deref()),
+            LEVEL_MAX,
         );
     }
     let from = old.spec.id;
@@ -145,4 +146,67 @@ fn redrive_from_an_early_signal_keeps_the_steps_before_its_wait() {
         redrive(&mut bed, &old, &[], |spec| spec.restart_from_step("vote").unwrap());
         assert_eq!(bed.step_names(11), ["charge"]);
     }
+}
+
+/// Returns job 1 and its child 2, after `fail` has made both finish. The child has stored the step `charge`.
+fn finished_pair(bed: &mut Harness, fail: impl FnOnce(&mut Harness) -> JobRow) -> (JobRow, JobRow) {
+    bed.start(1, "pay", job(2), false);
+    bed.keep(2, "charge", "17");
+    bed.end(1, failed(false, 0));
+    (bed.ended(1), fail(bed))
+}
+
+#[test]
+fn restarted_child_inherits_the_steps_of_the_child_that_was_cancelled_with_its_parent() {
+    let mut bed = running(job(1));
+    let (parent, child) = finished_pair(&mut bed, |bed| {
+        bed.end(2, AttemptOutcome::Cancelled);
+        bed.ended(2)
+    });
+    redrive(&mut bed, &parent, std::slice::from_ref(&child), |_| {});
+    assert_eq!(bed.core.former_child(JobId(11), &named("pay")), Some((JobId(2), 0)));
+    assert_eq!(bed.core.steps_for_worker(JobId(11), &[named("pay")], 0, true), []);
+
+    let mut new = job(12);
+    new.inherit_from_child(&child);
+    bed.start(11, "pay", new, false);
+
+    assert_eq!(bed.step(11, &named("pay")).child(), Some(JobId(12)));
+    assert_eq!(bed.step(12, &named("charge")).result, "17");
+}
+
+#[test]
+fn former_child_is_not_stored_before_the_upgrade() {
+    let mut bed = running_at(FOURTH_RELEASE, job(1));
+    let (parent, child) = finished_pair(&mut bed, |bed| {
+        bed.end(2, AttemptOutcome::Cancelled);
+        bed.ended(2)
+    });
+    let mut spec = parent.redriven(JobId(11), 1, u64::MAX, FOURTH_RELEASE);
+    spec.settle_child(JobId(2), Some(&child), FOURTH_RELEASE);
+    assert_eq!(spec.inherited_memory(), 0);
+}
+
+#[test]
+fn child_that_compensated_or_has_another_kind_starts_without_steps() {
+    let inherits = |retried: bool, kind: &str| {
+        let mut bed = running(job(2));
+        let Command::KeepStep(mut failure) = function::report(&bed, 2, "ship", "") else {
+            unreachable!()
+        };
+        (failure.step.error, failure.step.retried) = (Some(Box::default()), retried);
+        bed.one(Command::KeepStep(failure));
+        bed.keep(2, "refund", "");
+        bed.end(2, failed(false, 0));
+        let mut new = JobSpec {
+            kind: kind.into(),
+            ..job(12)
+        };
+        new.inherit_from_child(&bed.ended(2));
+        new.inherited_memory() > 0
+    };
+    assert_eq!(
+        [inherits(true, "mail"), inherits(false, "mail"), inherits(true, "other")],
+        [true, false, false]
+    );
 }

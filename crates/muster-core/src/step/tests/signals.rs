@@ -58,6 +58,7 @@ fn flood_of_signals_blocks_neither_steps_nor_an_awaited_signal() {
         id: id.to_string().into(),
         name: "noise".into(),
         payload: payload(""),
+        history_searched: 0,
     };
     bed.all(
         (0..SIGNALS_MAX)

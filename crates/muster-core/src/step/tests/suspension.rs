@@ -211,6 +211,6 @@ fn large_steps_are_left_out_of_the_reply() {
     bed.publish_paid(9, &"x".repeat(5_000), 60_000);
     let open = bed.open_command(1, vec![("paid", event(0))], Vec::new());
     assert_eq!(bed.one(open), Reply::Done);
-    let steps = bed.core.steps_for_worker(JobId(1), &[named("paid")], 0);
+    let steps = bed.core.steps_for_worker(JobId(1), &[named("paid")], 0, false);
     assert_eq!(steps[0].result.len(), 5_000);
 }

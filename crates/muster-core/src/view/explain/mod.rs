@@ -112,7 +112,10 @@ impl Core {
         reasons.extend(self.steps_wait(number));
         reasons.extend(self.order_wait(number).map(WaitReason::Ordering));
         reasons.extend(self.key_wait(number).map(WaitReason::UniqueKey));
-        if workers.accept == 0 {
+        let lane = &self.dispatch.lanes()[job.lane];
+        if let Some(rollout) = self.rollout_of(lane).filter(|rollout| rollout.holds(lane.canary)) {
+            reasons.push(WaitReason::Rollout(rollout.build.clone()));
+        } else if workers.accept == 0 {
             reasons.push(WaitReason::NoWorker);
         }
         let may_start = job.state == JobState::Available;

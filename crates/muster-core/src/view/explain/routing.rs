@@ -42,6 +42,9 @@ impl Core {
     /// otherwise accept them, if it does.
     fn rollout_cause(&self, lane: &Lane) -> Option<RoutingCause> {
         let rollout = self.rollout_of(lane)?;
+        if rollout.holds(lane.canary) {
+            return Some(excluded_by(rollout, &rollout.build, RolloutRule::AwaitsDecision));
+        }
         let candidates = || {
             self.rollout_candidates(lane)
                 .map(|class| &*self.dispatch.classes()[class].what)
@@ -165,7 +168,7 @@ impl Core {
     pub fn unserved_jobs_in_rollouts(&self) -> Vec<UnservedJob> {
         let unserved = |number: LaneRef| {
             let lane = &self.dispatch.lanes()[number];
-            let rollout = self.rollout_of(lane)?;
+            let rollout = self.rollout_of(lane).filter(|rollout| !rollout.holds(lane.canary))?;
             let is_served = lane
                 .classes
                 .iter()

@@ -381,6 +381,7 @@ impl Cluster {
                 id: "1".into(),
                 name: "1".into(),
                 payload: Payload::default(),
+                history_searched: 0,
             })
             .into()
         });

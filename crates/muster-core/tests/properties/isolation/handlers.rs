@@ -104,6 +104,7 @@ pub(super) fn next_action(run: &Assignment, steps: &[Step], id: JobId) -> Action
         [.., wait] if wait.state == StepState::Pending => Action::End(AttemptOutcome::Suspended {
             steps: vec![wait.id()],
             count: 1,
+            activity: None,
         }),
         [_, Step { error: Some(error), .. }] => Action::End(AttemptOutcome::Failed {
             error: JobError::clone(error),
@@ -121,6 +122,7 @@ pub(super) fn next_action(run: &Assignment, steps: &[Step], id: JobId) -> Action
                 job: own,
                 lease,
                 step,
+                after: None,
             })))
         }
         _ if steps.len() < 2 * waits => Action::Open(
@@ -131,9 +133,12 @@ pub(super) fn next_action(run: &Assignment, steps: &[Step], id: JobId) -> Action
                 steps: vec![NewStep {
                     name: steps.len().to_string().into(),
                     wait,
+                    arguments_digest: 0,
+                    ordered: false,
                 }],
                 children,
                 after: 0,
+                with_functions: false,
             })
             .into(),
         ),

@@ -17,6 +17,7 @@ pub struct Shape {
     pub unique: Option<(Until, OnConflict)>,
     pub ordering: Option<OrderingPolicy>,
     pub on_cancel: bool,
+    pub on_failure: bool,
     /// Selects the batch that the job joins.
     pub batch: Option<usize>,
     /// The timeout of the job's wait for an event, and whether the job runs after that timeout.
@@ -27,6 +28,8 @@ pub struct Shape {
 #[derive(Clone, Debug)]
 pub enum End {
     Succeed(Vec<Shape>),
+    /// Continues the job with these follow-up jobs, after reading its first signal.
+    Continue(Vec<Shape>),
     Fail {
         retryable: bool,
     },
@@ -65,6 +68,10 @@ pub enum Act {
     OpenSteps(usize, Vec<Wait>, Option<bool>),
     /// Sends a job the signal with this id.
     Signal(usize, u8),
+    /// Sends a signal to the holder of the unique key, or starts this job with it.
+    SignalWithStart(Shape),
+    /// Resumes a job, or makes its suspension final (`true`).
+    Amend(usize, bool),
     Replay(usize),
     RunNow(usize),
     /// Runs a workflow. Each job depends on one earlier job, and optionally also on the first job.
@@ -98,18 +105,22 @@ fn shape() -> impl Strategy<Value = Shape> {
     let ordering = weighted(0.2, select(vec![OrderingPolicy::Strict, OrderingPolicy::SkipDead]));
     let wait = weighted(0.15, prop_oneof![Just((0, false)), (1..4_000u64, any::<bool>())]);
     let times = (span(0.15), span(0.1), span(0.15), span(0.1));
-    let links = (prop::bool::weighted(0.2), weighted(0.3, 0..100usize), wait);
+    let hook = || prop::bool::weighted(0.2);
+    let links = (hook(), hook(), weighted(0.3, 0..100usize), wait);
     (times, unique, ordering, links).prop_map(
-        |((delay, expires_in, deadline, heartbeat_timeout), unique, ordering, (on_cancel, batch, wait))| Shape {
-            delay,
-            expires_in,
-            deadline,
-            heartbeat_timeout,
-            unique,
-            ordering,
-            on_cancel,
-            batch,
-            wait,
+        |((delay, expires_in, deadline, heartbeat_timeout), unique, ordering, (on_cancel, on_failure, batch, wait))| {
+            Shape {
+                delay,
+                expires_in,
+                deadline,
+                heartbeat_timeout,
+                unique,
+                ordering,
+                on_cancel,
+                on_failure,
+                batch,
+                wait,
+            }
         },
     )
 }
@@ -117,6 +128,7 @@ fn shape() -> impl Strategy<Value = Shape> {
 fn end() -> impl Strategy<Value = End> {
     prop_oneof![
         4 => vec(shape(), 0..3).prop_map(End::Succeed),
+        2 => vec(shape(), 0..2).prop_map(End::Continue),
         3 => any::<bool>().prop_map(|retryable| End::Fail { retryable }),
         1 => Just(End::HandBack),
         1 => Just(End::Stop),
@@ -150,6 +162,8 @@ pub fn act() -> impl Strategy<Value = Act> {
         14 => (pick(), vec(wait(), 1..4), weighted(0.6, any::<bool>()))
             .prop_map(|(pick, waits, all)| Act::OpenSteps(pick, waits, all)),
         4 => (pick(), 0..3u8).prop_map(|(pick, id)| Act::Signal(pick, id)),
+        5 => shape().prop_map(Act::SignalWithStart),
+        2 => (pick(), any::<bool>()).prop_map(|(pick, is_final)| Act::Amend(pick, is_final)),
         6 => pick().prop_map(Act::Replay),
         2 => pick().prop_map(Act::RunNow),
         5 => vec((shape(), pick(), need, any::<bool>()), 1..5).prop_map(Act::RunWorkflow),

@@ -11,7 +11,7 @@ use muster_core::{
 };
 
 use super::acts::{Act, End, Shape};
-use super::{Run, TENANT, tenant};
+use super::{Run, TENANT, steps, tenant};
 use crate::plain::{plain_job, plain_session};
 use crate::schedules::{look, spec};
 
@@ -48,7 +48,16 @@ impl Run {
                 policy,
             })
         });
+        let hook = || JobSpec {
+            origin: Origin::Cancel,
+            ..Self::template(&Shape {
+                unique: None,
+                on_failure: false,
+                ..shape.clone()
+            })
+        };
         let extras = JobExtras {
+            on_failure: shape.on_failure.then(|| Box::new(hook())),
             unique: shape.unique.map(|(until, on_conflict)| Unique {
                 key: "one".into(),
                 until,
@@ -72,6 +81,7 @@ impl Run {
         if shape.on_cancel {
             let mut next = Self::template(&Shape {
                 unique: None,
+                on_failure: false,
                 ..shape.clone()
             });
             next.origin = Origin::Cancel;
@@ -128,6 +138,7 @@ impl Run {
                 result: Bytes::new(),
                 children: self.jobs(children),
             },
+            End::Continue(children) => steps::continuation(self.jobs(children)),
             End::Fail { retryable } => AttemptOutcome::Failed {
                 error: JobError::default(),
                 retryable: *retryable,
@@ -214,6 +225,8 @@ impl Run {
             }
             Act::KeepStep(number, fails) => self.keep_step(*number, *fails)?,
             Act::Signal(number, id) => self.signal(*number, *id)?,
+            Act::SignalWithStart(shape) => self.signal_with_start(shape),
+            Act::Amend(number, is_final) => self.amend(*number, *is_final)?,
             Act::RunNow(number) => {
                 let jobs = vec![*pick(&self.live, *number)?];
                 OperateCommand::RunNow { tenant, jobs }.into()

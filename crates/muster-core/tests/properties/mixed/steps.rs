@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use muster_core::{
-    AttemptOutcome, AttemptReport, Command, JobId, JobRow, JobSpec, Name, NewSignal, NewStep, NewWait, OnConflict,
-    OpenSteps, OrderingKey, OrderingPolicy, Payload, Step, StepCommand, StepId, StepReport,
+    Activity, Amendment, AttemptOutcome, AttemptReport, Command, Continuation, JobId, JobRow, JobSpec, Name, NewSignal,
+    NewStep, NewWait, OnConflict, OpenSteps, OptionSet, OrderingKey, OrderingPolicy, Payload, Step, StepCommand,
+    StepId, StepReport, Success, Until,
 };
 
 use super::acts::{Shape, Wait};
@@ -11,6 +12,29 @@ use super::commands::pick;
 use super::{Run, tenant};
 
 const SIGNAL: &str = "approval";
+
+fn new_signal(job: JobId, id: Name) -> NewSignal {
+    NewSignal {
+        tenant: tenant(),
+        job,
+        id,
+        name: SIGNAL.into(),
+        payload: Payload::default(),
+        history_searched: u64::MAX,
+    }
+}
+
+pub(super) fn continuation(children: Vec<JobSpec>) -> AttemptOutcome {
+    let first = StepId {
+        signal: 1,
+        name: SIGNAL.into(),
+    };
+    AttemptOutcome::Completed(Box::new(Success {
+        read_signals: Some(vec![first]),
+        continuation: Some(Box::<Continuation>::default()),
+        ..Success::new(Bytes::new(), children)
+    }))
+}
 
 impl Run {
     fn step_name(&mut self) -> Name {
@@ -65,7 +89,7 @@ impl Run {
             };
             // The state machine does not detect a deadlock through a detached child.
             awaited.extend((wait != NewWait::Child { detached: true }).then(|| id.clone()));
-            steps.push(NewStep { name: id.name, wait });
+            steps.push(NewStep::new(id.name, wait));
         }
         let open = StepCommand::Open(OpenSteps {
             tenant: tenant(),
@@ -74,12 +98,19 @@ impl Run {
             steps,
             children,
             after: 0,
+            with_functions: false,
         });
         let Some(all) = all else { return vec![open.into()] };
         self.running.remove(&lease);
         self.freed += 1;
         let outcome = AttemptOutcome::Suspended {
             count: if all { awaited.len() as u32 } else { 1 },
+            activity: (number % 2 == 0).then(|| {
+                Box::new(Activity {
+                    recheck_after: 1 + 30 * number as u64,
+                    ..Activity::default()
+                })
+            }),
             steps: awaited,
         };
         vec![open.into(), self.report(vec![AttemptReport { job, lease, outcome }])]
@@ -98,18 +129,43 @@ impl Run {
             job,
             lease,
             step,
+            after: None,
         })))
     }
 
     pub(super) fn signal(&self, number: usize, id: u8) -> Option<Command> {
-        let signal = NewSignal {
-            tenant: tenant(),
-            job: *pick(&self.live, number)?,
-            id: id.to_string().into(),
-            name: SIGNAL.into(),
-            payload: Payload::default(),
+        Some(StepCommand::Signal(new_signal(*pick(&self.live, number)?, id.to_string().into())).into())
+    }
+
+    pub(super) fn signal_with_start(&mut self, shape: &Shape) -> Command {
+        let id = self.mint();
+        let shape = Shape {
+            unique: Some((Until::Finished, OnConflict::Reject)),
+            batch: None,
+            ..shape.clone()
         };
-        Some(StepCommand::Signal(signal).into())
+        let mut job = Box::new(self.job(id, &shape));
+        job.mark_explicit_options(OptionSet::UNIQUE_UNTIL.with(OptionSet::ON_CONFLICT, true));
+        let signal = new_signal(id, id.to_string().into());
+        StepCommand::SignalWithStart { signal, job }.into()
+    }
+
+    pub(super) fn amend(&self, number: usize, is_final: bool) -> Option<Command> {
+        let job = *pick(&self.live, number)?;
+        let amendments = vec![Amendment {
+            job,
+            lease: self.core.resident_job(job)?.last_report?,
+            is_final,
+            linger: 100,
+            busy: "".into(),
+        }];
+        Some(
+            StepCommand::Amend {
+                tenant: tenant(),
+                amendments,
+            }
+            .into(),
+        )
     }
 
     /// Returns the redrive of a finished job, with its children settled as the API settles them.
@@ -124,7 +180,7 @@ impl Run {
         };
         for child in spec.unsettled_children() {
             let latest = std::iter::successors(find(child), |row| find(row.spec.id.redriven())).last();
-            spec.settle_child(child, latest.as_deref());
+            spec.settle_child(child, latest.as_deref(), self.core.level());
         }
         spec
     }

@@ -63,7 +63,7 @@ impl Model {
             }
             AttemptOutcome::Cancelled if self.jobs[at].cancel_asked => (How::Cancelled, None),
             AttemptOutcome::Cancelled => (How::Failed, None),
-            AttemptOutcome::Suspended { .. } | AttemptOutcome::StepsFailed { .. } => {
+            AttemptOutcome::Suspended { .. } | AttemptOutcome::StepsFailed { .. } | AttemptOutcome::Completed(_) => {
                 return Err("the model does not cover durable functions".into());
             }
         };

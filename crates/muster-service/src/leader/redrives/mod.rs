@@ -233,6 +233,9 @@ impl Api {
                 job.redriven(id, generator.seed(), searched, level)
             };
             let mut spec = with_payload(&job, spec, row.what.payload.as_ref(), bytes_max);
+            if spec.is_ok() && job.may_have_undone_steps() && !(row.what.replay || row.what.keep_steps) {
+                spec = Err(Error::FailureHandled(job.spec.id));
+            }
             bytes += spec.as_ref().map_or(0, cost);
             let round = job.spec.ordering.as_ref().map_or(0, |ordering| {
                 let earlier = rounds
@@ -417,7 +420,7 @@ fn with_payload(job: &JobRow, mut spec: JobSpec, new: Option<&NewPayload>, bytes
         let job = job.spec.id;
         return Err(Error::JobOfParent { job, parent });
     }
-    spec.payload = match new {
+    let payload = match new {
         None => return Ok(spec),
         Some(NewPayload::Whole(payload)) => payload.clone(),
         Some(NewPayload::Merged(changes)) => {
@@ -435,6 +438,7 @@ fn with_payload(job: &JobRow, mut spec: JobSpec, new: Option<&NewPayload>, bytes
             }
         }
     };
+    spec.replace_payload(payload);
     spec.set_blob(None);
     Ok(spec)
 }

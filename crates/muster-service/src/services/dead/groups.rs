@@ -58,6 +58,7 @@ fn group_to_proto((id, group): (GroupId, DeadGroup)) -> v1::DeadGroup {
             details: String::new(),
         }),
         last_job_id: group.last.to_string(),
+        children: group.children,
     }
 }
 

@@ -68,6 +68,7 @@ impl Api {
             payload,
             replay: false,
             include_older: false,
+            keep_steps: request.keep_steps,
         };
         self.propose_admin(DeadCommand::Redrive(Box::new(redrive)).into(), caller)
             .await?;

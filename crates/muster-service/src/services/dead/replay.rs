@@ -45,6 +45,7 @@ impl Api {
             payload: None,
             replay: true,
             include_older: request.include_older,
+            keep_steps: false,
         };
         self.propose_admin(DeadCommand::Redrive(Box::new(replay)).into(), caller)
             .await?;

@@ -48,6 +48,9 @@ impl Api {
         job.wait_for = row.spec.wait().map(|wait| Box::new(convert::events::wait(wait)));
         job.metadata.retain(|key, _| is_copied(key, &payload));
         let is_bound_to_kind = keeps_payload && is_encrypted(&payload) && !job.metadata.contains_key("muster-event");
+        if let Some(hook) = job.on_failure.as_mut().filter(|hook| hook.payload == job.payload) {
+            hook.payload = Some(payload.clone());
+        }
         job.payload = Some(payload);
         if !request.kind.is_empty() && request.kind != job.kind {
             validate::absent(

@@ -1,7 +1,7 @@
 //! Explains why a job is not running.
 
 use muster_core::{
-    Explanation, Holder, JobId, LimitCause, LimitLevel, LimitWait, OrderWait, Shortage, TenantId, WaitReason,
+    Explanation, Holder, JobId, JobRow, LimitCause, LimitLevel, LimitWait, OrderWait, Shortage, TenantId, WaitReason,
 };
 use muster_proto::v1;
 use muster_proto::v1::limit_wait::Cause;
@@ -80,7 +80,7 @@ impl Api {
             reasons: explained
                 .reasons
                 .iter()
-                .map(|why| self.wait_reason(tenant, why, explained.job.suspensions))
+                .map(|why| self.wait_reason(tenant, why, &explained.job))
                 .collect(),
             holder: explained.holder.as_ref().map(session),
             position: explained.position.map(|position| v1::LanePosition {
@@ -107,7 +107,7 @@ impl Api {
         }
     }
 
-    fn wait_reason(&self, tenant: TenantId, why: &WaitReason, suspensions: u32) -> v1::WaitReason {
+    fn wait_reason(&self, tenant: TenantId, why: &WaitReason, job: &JobRow) -> v1::WaitReason {
         let reason = match why {
             WaitReason::NotDue { at, backoff } => Why::NotDue(v1::NotDue {
                 at: self.time_of_day().of(*at),
@@ -140,13 +140,23 @@ impl Api {
                 first,
             } => {
                 let time = self.time_of_day();
-                let first = first.iter().map(|step| convert::steps::record(step, suspensions, time));
+                let first = first
+                    .iter()
+                    .map(|step| convert::steps::record(step, job.suspensions, time));
+                let function = job.function.as_deref();
                 Why::Steps(v1::StepsWait {
                     remaining: *remaining,
                     pending: *pending,
                     first: first.collect(),
+                    recheck_at: function.and_then(|function| time.of(function.recheck_at)),
+                    rechecks: function.map_or(0, |function| function.rechecks),
+                    linger: function.and_then(|function| convert::some_millis(function.linger)),
+                    busy: function.map_or_else(String::new, |function| function.busy.to_string()),
                 })
             }
+            WaitReason::Rollout(build) => Why::Rollout(v1::RolloutWait {
+                build: build.to_string(),
+            }),
             WaitReason::Parents { count, first } => Why::Parents(v1::ParentsWait {
                 count: *count,
                 first: first

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use muster_core::{JobId, JobRow, JobSpec, JobState, TenantId};
+use muster_core::{Core, JobId, JobRow, JobSpec, JobState, TenantId};
 use tokio::time::Instant;
 
 use crate::api::Api;
@@ -75,9 +75,27 @@ impl Api {
         for child in redrive.unsettled_children() {
             let latest = self.latest_run(tenant, child, deadline).await?;
             let row = latest.and_then(|latest| latest.row);
-            redrive.settle_child(child, row.as_deref());
+            redrive.settle_child(child, row.as_deref(), self.raft().read(Core::level));
         }
         Ok(())
+    }
+
+    /// Gives a new child the steps of `former`, the child that its step had before the parent was redriven.
+    pub(crate) async fn inherit_from_former_child(
+        &self,
+        tenant: TenantId,
+        former: JobId,
+        child: &mut JobSpec,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        if let Some(row) = self
+            .latest_run(tenant, former, deadline)
+            .await?
+            .and_then(|latest| latest.row)
+        {
+            child.inherit_from_child(&row);
+        }
+        self.settle_children(tenant, child, deadline).await
     }
 
     /// Rejects the redrive of a child job unless a later redrive of its parent would adopt the new job. Otherwise, the

@@ -21,10 +21,9 @@ impl Api {
         let new_id = validate::optional_id("new_id", &request.new_id)?;
         validate::within_bytes("from_step", request.from_step.len(), STEP_NAME_MAX)?;
         self.linearize(caller.deadline).await?;
-        let (caller, from_step) = (&caller, request.from_step.as_str());
-        let attempt = |(), applied| async move {
-            unless_stale(self.redrive_once(caller, from, new_id, from_step, applied).await)
-        };
+        let (caller, request) = (&caller, &request);
+        let attempt =
+            |(), applied| async move { unless_stale(self.redrive_once(caller, from, new_id, request, applied).await) };
         let job = self.search_and_propose(caller.deadline, (), attempt).await?;
         Ok(v1::RedriveJobResponse {
             job: Some(convert::enqueued(&job)),
@@ -36,7 +35,7 @@ impl Api {
         caller: &Caller,
         from: JobId,
         new_id: Option<JobId>,
-        from_step: &str,
+        request: &v1::RedriveJobRequest,
         applied: LogIndex,
     ) -> Result<Enqueued, Error> {
         // The seed comes from the request id, so a retry of the call can recognise the job that its first attempt
@@ -70,8 +69,10 @@ impl Api {
         }
         self.check_parent_can_adopt(&dead, deadline).await?;
         let mut spec = Box::new(dead.redriven(id, seed, applied, self.raft().read(Core::level)));
-        if !from_step.is_empty() {
-            spec.restart_from_step(from_step).map_err(Violation::from)?;
+        if !request.from_step.is_empty() {
+            spec.restart_from_step(&request.from_step).map_err(Violation::from)?;
+        } else if dead.may_have_undone_steps() && !request.keep_steps {
+            return Err(Error::FailureHandled(from));
         }
         self.settle_children(tenant, &mut spec, deadline).await?;
         if !self.copy_payload(&mut spec, deadline).await? {

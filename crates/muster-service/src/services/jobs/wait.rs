@@ -129,9 +129,9 @@ impl Api {
 /// The state and attempt count that identify a job's latest update, if they do.
 type Version = Option<(JobState, u32)>;
 
-/// Each suspension resets the attempt count, so a job that has been suspended can return to the same values.
+/// Each suspension or continuation resets the attempt count, so such a job can return to the same values.
 fn version(job: &muster_core::JobRow) -> Version {
-    (job.suspensions == 0).then_some((job.state, job.attempts))
+    (job.suspensions == 0 && job.generation() == 0).then_some((job.state, job.attempts))
 }
 
 enum WatchState {

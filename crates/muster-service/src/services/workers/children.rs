@@ -22,12 +22,12 @@ pub(crate) type FrameChildren = Vec<(usize, Vec<v1::JobSpec>)>;
 /// Removes and returns the child jobs in a worker's success report. They can be validated only once the parent's tenant
 /// is known.
 pub(crate) fn take(report: &mut v1::AttemptReport) -> Option<Vec<v1::JobSpec>> {
-    match &mut report.outcome {
-        Some(v1::attempt_report::Outcome::Succeeded(done)) if !done.children.is_empty() => {
-            Some(std::mem::take(&mut done.children))
-        }
-        _ => None,
-    }
+    let children = match report.outcome.as_mut()? {
+        v1::attempt_report::Outcome::Succeeded(done) => &mut done.children,
+        v1::attempt_report::Outcome::Continued(next) => &mut next.children,
+        _ => return None,
+    };
+    (!children.is_empty()).then(|| std::mem::take(children))
 }
 
 /// Removes and returns the child jobs of all reports in a frame from a worker.
@@ -52,13 +52,15 @@ impl Api {
         given: Vec<v1::JobSpec>,
         deadline: Instant,
     ) -> Result<(), Error> {
-        let AttemptOutcome::Succeeded { result } = &report.outcome else {
-            return Ok(());
+        let field = match &report.outcome {
+            AttemptOutcome::Completed(success) if success.continuation.is_some() => "continued.children",
+            AttemptOutcome::Succeeded { .. } | AttemptOutcome::Completed(_) => "succeeded.children",
+            _ => return Ok(()),
         };
         if report.job == JobId(0) {
             return Err(validate::required("job_id", "a UUID, which is required when the report has children").into());
         }
-        check_size("succeeded.children", &given)?;
+        check_size(field, &given)?;
         let owner = self.live_owner(report.job, deadline).await?;
         let Some(owner) = owner.filter(|owner| access.may(Right::Work, owner.id)) else {
             return Ok(());
@@ -66,8 +68,7 @@ impl Api {
         let mut context = self.validation_context(&owner, access);
         context.large = self.large_payloads();
         let children = given.into_iter().enumerate().map(|(at, job)| {
-            child(job, &owner.name, &mut context)
-                .map_err(|violation| violation.within(&format!("succeeded.children[{at}]")))
+            child(job, &owner.name, &mut context).map_err(|violation| violation.within(&format!("{field}[{at}]")))
         });
         let mut children = children.collect::<Result<Vec<_>, _>>()?;
         // Check capacity here, because the leader admits all reports on the assumption that they free capacity.
@@ -78,10 +79,14 @@ impl Api {
         }
         self.prepare_with(Self::check_continuation, &owner, &mut children, deadline)
             .await?;
-        report.outcome = AttemptOutcome::SucceededWith {
-            result: result.clone(),
-            children,
-        };
+        match &mut report.outcome {
+            AttemptOutcome::Completed(success) => success.children = children,
+            AttemptOutcome::Succeeded { result } => {
+                let result = std::mem::take(result);
+                report.outcome = AttemptOutcome::SucceededWith { result, children };
+            }
+            _ => {}
+        }
         Ok(())
     }
 

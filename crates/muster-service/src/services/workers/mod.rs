@@ -5,6 +5,7 @@ pub(crate) mod fetch;
 pub(crate) mod heartbeat;
 pub(crate) mod inspect;
 mod lease_end;
+mod open_steps;
 mod steps;
 pub(crate) mod stream;
 pub(crate) mod suspects;
@@ -15,9 +16,8 @@ use crate::api::Api;
 use crate::errors::{Reason, Violation};
 use crate::validate;
 
-/// Returns whether an attempt was unsuccessful. Successful attempts skip the check of the feature level, which takes
-/// the state lock.
-fn has_error(report: &AttemptReport) -> bool {
+/// Returns whether a report may need a newer feature level. Plain successes skip that check, which takes the state lock.
+fn may_need_level(report: &AttemptReport) -> bool {
     !matches!(report.outcome, AttemptOutcome::Succeeded { .. })
 }
 
@@ -32,14 +32,30 @@ fn crash_as_failure(error: JobError, crashes_left: Option<u32>) -> AttemptOutcom
     }
 }
 
+/// Returns the failure that replaces an outcome that the cluster's feature level does not have.
+fn needs_upgrade(field: &str) -> AttemptOutcome {
+    let allowed = "no value until `muster cluster upgrade` has been run";
+    validate::invalid_report(&Violation::new(Reason::OutOfRange, field, "given", allowed), true)
+}
+
+/// Converts an outcome for a feature level at which suspensions are final and jobs cannot continue. The children of a
+/// success have not been added yet.
+fn without_rechecks_and_mailboxes(outcome: &mut AttemptOutcome) {
+    match outcome {
+        AttemptOutcome::Suspended { activity, .. } => *activity = None,
+        AttemptOutcome::Completed(success) if success.continuation.is_some() => *outcome = needs_upgrade("continued"),
+        AttemptOutcome::Completed(success) => {
+            let result = std::mem::take(&mut success.result);
+            *outcome = AttemptOutcome::Succeeded { result };
+        }
+        _ => {}
+    }
+}
+
 /// Replaces the outcomes of durable functions with failures, for a feature level that does not have them.
 fn without_steps(outcome: &mut AttemptOutcome) {
     match outcome {
-        AttemptOutcome::Suspended { .. } => {
-            let allowed = "no value until `muster cluster upgrade` has been run";
-            let violation = Violation::new(Reason::OutOfRange, "suspended", "given", allowed);
-            *outcome = validate::invalid_report(&violation, true);
-        }
+        AttemptOutcome::Suspended { .. } => *outcome = needs_upgrade("suspended"),
         AttemptOutcome::StepsFailed { error, .. } => {
             *outcome = AttemptOutcome::Failed {
                 error: std::mem::take(error),
@@ -63,6 +79,9 @@ impl Api {
                 let job = self.raft().read(|core| core.resident_job(report.job));
                 let crashes_left = job.map(|job| job.spec.options.max_crashes.saturating_sub(job.crashes));
                 report.outcome = crash_as_failure(std::mem::take(error), crashes_left);
+            }
+            if !Feature::Mailboxes.is_active_at(level) {
+                without_rechecks_and_mailboxes(&mut report.outcome);
             }
             if !Feature::DurableFunctions.is_active_at(level) {
                 without_steps(&mut report.outcome);

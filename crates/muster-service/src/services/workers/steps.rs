@@ -1,18 +1,23 @@
-//! Stores the outcomes of a running job's function steps, and opens its waits.
+//! Stores the outcomes of a running job's function steps, returns its steps to its worker, and amends suspensions.
 
-use muster_core::{
-    Command, Feature, JobId, JobSpec, LeaseId, NewStep, OpenSteps, Refusal, Reply, Step, StepCommand, StepId,
-    StepReport,
-};
+use muster_core::{Command, Feature, JobId, LeaseId, Name, Refusal, Reply, Step, StepCommand, StepId, StepReport};
 use muster_proto::v1;
+use tokio::time::Instant;
 
-use super::children::child;
-use crate::admission::pending::{check_size, count_accepted};
 use crate::api::{Api, unexpected};
 use crate::caller::Caller;
-use crate::convert;
 use crate::errors::Error;
-use crate::validate::{self, StepChildren};
+use crate::{convert, validate};
+
+/// Selects the steps in a response to the worker of a running job. See [`muster_core::Core::steps_for_worker`].
+pub(super) struct StepsQuery {
+    pub(super) tenant: Name,
+    pub(super) job: JobId,
+    pub(super) lease: LeaseId,
+    pub(super) requested: Vec<StepId>,
+    pub(super) after: u32,
+    pub(super) with_functions: bool,
+}
 
 impl Api {
     pub(crate) async fn keep_step(
@@ -20,98 +25,100 @@ impl Api {
         caller: Caller,
         request: v1::KeepStepRequest,
     ) -> Result<v1::KeepStepResponse, Error> {
-        let report = StepReport {
-            tenant: caller.tenant.clone(),
-            step: validate::function_step(request.step, request.error)?,
-            job: validate::job_id("job_id", &request.job_id)?,
-            lease: LeaseId::from_fence(request.fence),
-        };
-        match self.propose(Command::KeepStep(Box::new(report)), caller.deadline).await {
-            Err(Error::Refused(Refusal::OutOfRange { field, value, allowed }))
-                if field.starts_with("step.") && !self.has(Feature::DurableFunctions) =>
-            {
-                let allowed = format!("{allowed}, until `muster cluster upgrade` has been run").into();
-                Err(Refusal::OutOfRange { field, value, allowed }.into())
-            }
-            // Workers retry these for the rest of the attempt, which helps only if the cluster paces its tenants.
-            Err(Error::Refused(Refusal::MemoryFull(memory))) if self.has(Feature::Pacing) => {
-                Err(Error::StepAwaitsMemory(memory))
-            }
-            Err(Error::Refused(Refusal::BacklogFull(backlog))) if self.has(Feature::Pacing) => {
-                Err(Error::StepAwaitsBacklog(backlog))
-            }
-            other => other.map(|_| v1::KeepStepResponse {}),
-        }
-    }
-
-    pub(crate) async fn open_steps(
-        &self,
-        caller: Caller,
-        request: v1::OpenStepsRequest,
-    ) -> Result<v1::OpenStepsResponse, Error> {
         let job = validate::job_id("job_id", &request.job_id)?;
-        let (steps, children) = validate::new_steps(request.steps)?;
-        self.require_feature(Feature::DurableFunctions, "OpenSteps", caller.deadline)
-            .await?;
-        let (children, _permit) = if children.is_empty() {
-            (Vec::new(), None)
-        } else {
-            let children = self.children_of_steps(&caller, children).await?;
-            let bytes: u64 = children.iter().map(JobSpec::memory).sum();
-            let permit = self.job_bytes().enter_with_jobs(&caller.tenant, bytes as usize)?;
-            (children, Some(permit))
-        };
-        let proposed: Vec<JobId> = children.iter().map(|spec| spec.id).collect();
-        let ids: Vec<StepId> = steps.iter().map(NewStep::id).collect();
-        let (lease, after) = (LeaseId::from_fence(request.fence), request.after_position);
-        let command = StepCommand::Open(OpenSteps {
-            tenant: caller.tenant.clone(),
+        let (lease, mut after) = (LeaseId::from_fence(request.fence), request.after_position);
+        let mut step = validate::function_step(request)?;
+        if !self.has(Feature::Rechecks) {
+            (step.ordered, step.duration, step.retried, after) = (false, 0, false, None);
+        }
+        let (id, tenant) = (step.id(), caller.tenant);
+        let report = StepReport {
+            tenant: tenant.clone(),
             job,
             lease,
-            steps,
-            children,
+            step,
             after,
-        });
-        let steps = match self.propose(command.into(), caller.deadline).await? {
-            Reply::Steps(steps) => steps,
-            Reply::Done => {
-                self.linearize(caller.deadline).await?;
-                let steps = self.raft().read(|core| core.steps_for_worker(job, &ids, after));
-                if steps.len() < ids.len() {
-                    return Err(Refusal::LeaseLost { job, lease }.into());
-                }
-                steps
-            }
-            other => return Err(unexpected(&other)),
         };
-        // A step that already existed keeps the child that it started earlier.
-        let started = steps.iter().filter_map(Step::child).filter(|id| proposed.contains(id));
-        count_accepted(started.count() as u64);
-        let (suspensions, time) = (self.suspensions(job, &steps), self.time_of_day());
-        let records = steps.iter().map(|step| convert::steps::record(step, suspensions, time));
-        Ok(v1::OpenStepsResponse {
-            steps: records.collect(),
+        let reply = self.propose(Command::KeepStep(Box::new(report)), caller.deadline).await;
+        let reply = reply.map_err(|error| self.step_error(error))?;
+        let Some(after) = after else {
+            return Ok(v1::KeepStepResponse::default());
+        };
+        let query = StepsQuery {
+            tenant,
+            job,
+            lease,
+            requested: vec![id],
+            after,
+            with_functions: true,
+        };
+        let steps = self.steps_of_reply(reply, &query, caller.deadline).await?;
+        Ok(v1::KeepStepResponse {
+            position: steps.first().map_or(0, |step| step.position),
+            steps: self.step_records(job, &steps),
         })
     }
 
-    /// Validates the child jobs of new steps, and uploads their large payloads.
-    ///
-    /// Only the state machine checks the tenant's quota and share of memory. It ignores the children of steps that
-    /// already exist, and lets a job's only open child exceed both limits.
-    async fn children_of_steps(&self, caller: &Caller, given: StepChildren) -> Result<Vec<JobSpec>, Error> {
-        let (positions, jobs): (Vec<usize>, Vec<v1::JobSpec>) = given.into_iter().unzip();
-        check_size("steps", &jobs)?;
-        let owner = self.tenant(&caller.tenant, caller.deadline).await?;
-        let mut context = self.validation_context(&owner, &caller.access);
-        context.large = self.large_payloads();
-        let mut children = Vec::with_capacity(jobs.len());
-        for (at, job) in positions.into_iter().zip(jobs) {
-            let spec = child(job, &owner.name, &mut context);
-            children.push(spec.map_err(|violation| violation.within(&format!("steps[{at}].child.job")))?);
+    /// Adapts the rejection of a function step to the cluster's feature level.
+    fn step_error(&self, error: Error) -> Error {
+        match error {
+            Error::Refused(Refusal::OutOfRange { field, value, allowed })
+                if field.starts_with("step.") && !self.has(Feature::DurableFunctions) =>
+            {
+                let allowed = format!("{allowed}, until `muster cluster upgrade` has been run").into();
+                Refusal::OutOfRange { field, value, allowed }.into()
+            }
+            // Workers retry these for the rest of the attempt, which helps only if the cluster paces its tenants.
+            Error::Refused(Refusal::MemoryFull(memory)) if self.has(Feature::Pacing) => Error::StepAwaitsMemory(memory),
+            Error::Refused(Refusal::BacklogFull(backlog)) if self.has(Feature::Pacing) => {
+                Error::StepAwaitsBacklog(backlog)
+            }
+            other => other,
         }
-        self.plan_uploads(&owner, &mut children);
-        self.store_all(&mut children, caller.deadline).await?;
-        Ok(children)
+    }
+
+    pub(crate) async fn amend_suspensions(
+        &self,
+        caller: Caller,
+        request: v1::AmendSuspensionsRequest,
+    ) -> Result<v1::AmendSuspensionsResponse, Error> {
+        let (tenant, amendments) = (caller.tenant, validate::amendments(&request.amendments)?);
+        let command = StepCommand::Amend { tenant, amendments };
+        self.propose(command.into(), caller.deadline).await?;
+        Ok(v1::AmendSuspensionsResponse {})
+    }
+
+    /// Returns the steps in a reply, or reads them from this node if they were too large for it.
+    pub(super) async fn steps_of_reply(
+        &self,
+        reply: Reply,
+        query: &StepsQuery,
+        deadline: Instant,
+    ) -> Result<Vec<Step>, Error> {
+        match reply {
+            Reply::Steps(steps) => Ok(steps),
+            Reply::Done => {
+                self.linearize(deadline).await?;
+                self.read_steps(query)
+            }
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Reads steps from this node, which must have applied the log entry that granted the lease.
+    pub(super) fn read_steps(&self, query: &StepsQuery) -> Result<Vec<Step>, Error> {
+        let (job, lease) = (query.job, query.lease);
+        let steps = self.raft().read(|core| {
+            core.is_leased(&query.tenant, job, lease)
+                .then(|| core.steps_for_worker(job, &query.requested, query.after, query.with_functions))
+        });
+        Ok(steps.ok_or(Refusal::LeaseLost { job, lease })?)
+    }
+
+    pub(super) fn step_records(&self, job: JobId, steps: &[Step]) -> Vec<v1::StepRecord> {
+        let (suspensions, time) = (self.suspensions(job, steps), self.time_of_day());
+        let records = steps.iter().map(|step| convert::steps::record(step, suspensions, time));
+        records.collect()
     }
 
     /// Returns the number of a running job's most recent suspension, or 0 if the job has never waited for any of `steps`.

@@ -12,7 +12,7 @@ use muster_raft::Raft;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::has_error;
+use super::may_need_level;
 use crate::api::{Api, WeakApi};
 use crate::bounds::MESSAGE_BYTES_MAX;
 use crate::caller::access::Access;
@@ -151,7 +151,7 @@ async fn read(
                 return;
             }
         };
-        if input.reports.iter().any(has_error) {
+        if input.reports.iter().any(may_need_level) {
             let Some(api) = api.upgrade() else { return };
             api.adapt_reports_to_level(&mut input.reports);
         }

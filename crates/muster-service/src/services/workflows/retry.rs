@@ -204,6 +204,9 @@ fn build_retry(members: &[Arc<JobRow>], again: &[bool], applied: LogIndex, level
         let Some(member) = job.spec.member() else { continue };
         let mut spec = job.redriven(job.spec.id.retried(), generator.seed(), applied, level);
         spec.extras.get_or_insert_default().member = Some(Box::new(member.clone()));
+        if job.may_have_undone_steps() {
+            spec.keep_only_signals();
+        }
         for parent in &member.parents {
             needed[parent.position as usize] = true;
         }

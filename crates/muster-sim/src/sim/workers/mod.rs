@@ -624,6 +624,8 @@ mod tests {
                 suspensions: 0,
                 parents: vec![],
                 precaution: Some(Precaution::Confirm),
+                function: None,
+                level: muster_core::LEVEL_MAX,
             };
             let deadline = world.now + 50_000;
             world.receive(0, Box::new(suspect));

@@ -44,6 +44,8 @@ pub struct DeadGroup {
     pub class: Name,
     /// The error message of the job that died last, which may be truncated.
     pub message: Name,
+    /// Whether the jobs are children whose failures were passed to their parents.
+    pub children: bool,
 }
 
 impl DeadGroup {
@@ -63,6 +65,7 @@ impl DeadGroup {
             } else {
                 error.message[..end].into()
             },
+            children: row.is_in_group_of_children(),
         }
     }
 

@@ -33,6 +33,7 @@ pub(super) enum By<'a> {
     Batch(JobId),
     Parent(JobId),
     Origin(Origin),
+    UnreadSignals,
 }
 
 impl By<'_> {
@@ -72,6 +73,7 @@ impl By<'_> {
                 state = [origin as u8];
                 (9, &state[..])
             }
+            Self::UnreadSignals => (10, &[][..]),
         };
         xxh3_64_with_seed(value, tenant.0 << 8 | what)
     }
@@ -91,12 +93,17 @@ pub(super) fn terms(row: &JobRow) -> impl Iterator<Item = u64> {
     let batches = spec.batch().into_iter().flat_map(BatchJob::batches).map(By::Batch);
     let source = batches
         .chain(spec.parent().map(By::Parent))
-        .chain(By::origin(spec.origin));
+        .chain(By::origin(spec.origin))
+        .chain(has_unread_signals(row).then_some(By::UnreadSignals));
     all.into_iter()
         .chain(own)
         .chain(group)
         .chain(source)
         .map(|by| by.term(row.tenant))
+}
+
+fn has_unread_signals(row: &JobRow) -> bool {
+    row.unread_signals() > 0 && row.successor().is_none()
 }
 
 /// Returns whether [`terms`] is certain to be the same for both jobs. It must compare every field that `terms` reads.
@@ -105,6 +112,7 @@ fn has_same_terms(a: &JobRow, b: &JobRow) -> bool {
     (a.tenant, a.state, a.group, x.origin) == (b.tenant, b.state, b.group, y.origin)
         && (x.queue == y.queue && x.kind == y.kind && x.metadata == y.metadata)
         && (x.extras.is_none() && y.extras.is_none())
+        && has_unread_signals(a) == has_unread_signals(b)
 }
 
 /// The stored form of a posting list: the history positions of finished jobs that share a search term, such as a queue.

@@ -110,6 +110,7 @@ impl Page<'_> {
         parts.extend(filter.batch.map(By::Batch));
         parts.extend(filter.parent.map(By::Parent));
         parts.extend(filter.origin.and_then(By::origin));
+        parts.extend(filter.unread_signals.then_some(By::UnreadSignals));
         if filter.group != 0 {
             // All jobs in a group are dead, so the state adds nothing.
             parts.push(By::Group(filter.group));

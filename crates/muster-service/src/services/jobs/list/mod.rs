@@ -83,6 +83,7 @@ impl Api {
             idempotency_key: keys.idempotency_key,
             unique_key: keys.unique_key,
             id_suffix: keys.id_suffix,
+            unread_signals: request.unread_signals,
             ..filter::filter(&request.batch, &request.parent, request.origin)?
         };
         if request.suspected_stuck {
@@ -98,10 +99,10 @@ impl Api {
             // Only dead jobs belong to a group.
             filter.states = vec![JobState::Dead];
         }
-        if filter.ended_from != 0 || filter.ended_before != 0 {
+        if filter.ended_from != 0 || filter.ended_before != 0 || filter.unread_signals {
             filter.states = final_states(filter.states);
             if filter.states.is_empty() {
-                let allowed = "at least one final state, because the request filters by finish time";
+                let allowed = "at least one final state, because the request filters by finish time or unread signals";
                 return Err(
                     Violation::new(Reason::FieldsExclusive, "states", "a list of live states only", allowed).into(),
                 );

@@ -73,6 +73,9 @@ pub(crate) fn query(tenant: TenantId, filter: &JobFilter) -> u64 {
     if filter.idempotency_key.is_some() || filter.unique_key.is_some() || filter.id_suffix.is_some() {
         (&filter.idempotency_key, &filter.unique_key, filter.id_suffix).hash(&mut hasher);
     }
+    if filter.unread_signals {
+        filter.unread_signals.hash(&mut hasher);
+    }
     hasher.finish()
 }
 

@@ -1,0 +1,106 @@
+//! Tests of `on_failure` jobs.
+
+use super::*;
+
+fn with_hook(mut spec: JobSpec) -> JobSpec {
+    let hook = JobSpec {
+        origin: Origin::Cancel,
+        ..job(0)
+    };
+    spec.extras.get_or_insert_default().on_failure = Some(Box::new(hook));
+    spec
+}
+
+/// Returns what the hook of job 1 knows about that job, if the hook is live.
+fn failed_job(bed: &Harness) -> Option<FailedJob> {
+    let steps = bed.core.steps_of(JobId(1).failure_hook());
+    steps.into_iter().find_map(|step| match step.source {
+        StepSource::FailedJob(failed) => Some(*failed),
+        _ => None,
+    })
+}
+
+#[test]
+fn hook_receives_the_steps_of_a_job_that_fails_crashes_expires_or_is_cancelled() {
+    let endings: [(JobState, fn(&mut Harness)); 4] = [
+        (JobState::Dead, |bed| {
+            bed.end(1, failed(false, 0));
+        }),
+        (JobState::Dead, |bed| {
+            bed.one(Command::LoseSession { session: SessionId(1) });
+        }),
+        (JobState::Expired, |bed| {
+            bed.sleep(1, "nap", 60_000);
+            bed.tick();
+        }),
+        (JobState::Cancelled, |bed| {
+            bed.sleep(1, "nap", 60_000);
+            bed.cancel(1);
+        }),
+    ];
+    for (state, end) in endings {
+        let mut spec = with_hook(job(1));
+        spec.options.max_crashes = 1;
+        spec.extras.get_or_insert_default().deadline = 5_000;
+        let mut bed = running(spec);
+        bed.keep(1, "charge", "17");
+        end(&mut bed);
+        let (row, failed) = (bed.ended(1), failed_job(&bed).expect("the hook is live"));
+        assert_eq!((failed.job, failed.state, &failed.error), (JobId(1), state, &row.error));
+        assert_eq!(failed.steps[0].result, "17");
+        assert!(row.may_have_undone_steps());
+    }
+}
+
+#[test]
+fn hook_is_not_enqueued_after_success_or_instead_of_on_cancel() {
+    let mut bed = running(with_hook(job(1)));
+    bed.end(1, succeeded());
+    assert_eq!(bed.made(), []);
+
+    let mut spec = with_hook(job(1));
+    spec.extras.get_or_insert_default().on_cancel = Some(Box::new(job(2)));
+    let mut bed = running(spec);
+    bed.sleep(1, "nap", 60_000);
+    bed.cancel(1);
+    assert_eq!((bed.started(), bed.ended(1).may_have_undone_steps()), (vec![2], false));
+}
+
+#[test]
+fn enqueue_that_replaces_the_payload_also_replaces_the_hook() {
+    let mut bed = Harness::new();
+    for id in [1, 2] {
+        let mut call = with_hook(unique(id, "report", Until::Finished, OnConflict::Replace));
+        call.extras.as_mut().unwrap().on_failure.as_mut().unwrap().payload = call.payload.clone();
+        bed.one(Command::Enqueue(Box::new(call)));
+    }
+    assert_eq!(bed.row(1).spec.on_failure().unwrap().payload.data, "2");
+}
+
+#[test]
+fn hook_has_its_own_steps_and_limits() {
+    let mut bed = running(with_hook(job(1)));
+    bed.comparisons_left = 0;
+    let large = "x".repeat(250_000);
+    let hook = JobId(1).failure_hook().0;
+    for job in [1, hook] {
+        for name in 0..8 {
+            assert_eq!(bed.keep(job, &name.to_string(), &large), Reply::Done);
+        }
+        assert_eq!(bed.core.steps_for_worker(JobId(job), &[], 0, true).len(), 8);
+        bed.end(job, failed(false, 0));
+    }
+    bed.redrive(&bed.ended(hook), 11);
+    let is_failed_job = |step: &Step| matches!(step.source, StepSource::FailedJob(_));
+    assert!(bed.core.steps_of(JobId(11)).iter().any(is_failed_job));
+}
+
+#[test]
+fn hook_is_rejected_before_the_upgrade() {
+    let command = Command::Enqueue(Box::new(with_hook(job(1))));
+    assert_eq!(command.required_level().unwrap().field, Some("on_failure"));
+    assert!(matches!(
+        Harness::at_level(FOURTH_RELEASE).one(command),
+        Reply::Refused(_)
+    ));
+}

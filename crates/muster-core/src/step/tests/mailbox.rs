@@ -1,0 +1,320 @@
+//! Tests of unread signals, continuations and signal-with-start.
+
+use proptest::prelude::*;
+
+use super::*;
+
+fn entity(id: u128) -> JobSpec {
+    unique(id, "account", Until::Finished, OnConflict::Reject)
+}
+
+fn completed(read: u32, next: Option<&str>, children: Vec<JobSpec>) -> AttemptOutcome {
+    let continuation = next.map(|next| Continuation {
+        payload: payload(next),
+        ..Continuation::default()
+    });
+    AttemptOutcome::Completed(Box::new(Success {
+        read_signals: Some((1..=read).map(|number| signal_id("message", number)).collect()),
+        continuation: continuation.map(Box::new),
+        ..Success::new("done".into(), children)
+    }))
+}
+
+impl Harness {
+    /// Sends a message, which is also its own id. If the key is free, the job `start` is enqueued.
+    fn send_with_start(&mut self, start: u128, message: &str) -> Reply {
+        let signal = NewSignal {
+            tenant: "default".into(),
+            job: JobId(start),
+            id: message.into(),
+            name: "message".into(),
+            payload: payload(message),
+            history_searched: u64::MAX,
+        };
+        let job = Box::new(entity(start));
+        self.one(StepCommand::SignalWithStart { signal, job }.into())
+    }
+
+    /// Returns a job's signals in the order of their numbers.
+    fn messages(&self, job: u128) -> Vec<String> {
+        let mut signals = self.core.steps_of(JobId(job));
+        signals.retain(Step::has_signal);
+        signals.sort_by_key(Step::signal_number);
+        signals
+            .iter()
+            .map(|step| String::from_utf8_lossy(&step.result).into())
+            .collect()
+    }
+
+    /// Opens the waits for the first `count` messages.
+    fn listen(&mut self, job: u128, count: u32) {
+        let waits = (1..=count).map(|number| ("message", receive(number, 0)));
+        self.one(self.open_command(job, waits.collect(), Vec::new()));
+    }
+}
+
+fn with_worker() -> Harness {
+    let mut bed = Harness::new();
+    bed.open(1, 9_999);
+    bed
+}
+
+fn holder(job: u128, started: bool, existed: bool) -> Reply {
+    let job = JobId(job);
+    Reply::SignalledHolder { job, started, existed }
+}
+
+#[test]
+fn succeeded_job_retains_the_signals_that_it_did_not_read() {
+    let mut bed = running(job(1));
+    for message in ["read", "lost a race", "never awaited"] {
+        bed.send(1, "message", message, message);
+    }
+    bed.listen(1, 2);
+    bed.end(1, completed(1, None, vec![]));
+    let row = bed.ended(1);
+    let mut signals: Vec<_> = row
+        .steps
+        .iter()
+        .map(|step| (step.signal_number(), step.unread, &step.result[..]))
+        .collect();
+    signals.sort_unstable();
+    assert_eq!(
+        signals,
+        [
+            (1, false, &b""[..]),
+            (2, true, b"lost a race"),
+            (3, true, b"never awaited")
+        ]
+    );
+    assert!(row.holds_unread_signals());
+}
+
+#[test]
+fn signal_is_unread_if_its_job_is_cancelled_before_it_resumes() {
+    let mut bed = Harness::new();
+    bed.open(1, 1);
+    bed.enqueue(job(1));
+    bed.listen(1, 1);
+    bed.await_steps(1, vec![signal_id("message", 1)], 1);
+    bed.send(1, "message", "a", "a");
+    bed.cancel(1);
+    assert!(bed.ended(1).holds_unread_signals());
+}
+
+#[test]
+fn successor_takes_a_key_that_was_held_for_a_fixed_period() {
+    let mut bed = running(unique(1, "account", Until::For(60_000), OnConflict::Reject));
+    bed.send_with_start(2, "a");
+    bed.end(1, succeeded());
+    assert_eq!(bed.messages(bed.ended(1).successor().unwrap().0), ["a"]);
+}
+
+#[test]
+fn continued_job_keeps_its_identity_and_unread_signals() {
+    let mut spec = entity(1);
+    spec.extras.get_or_insert_default().deadline = 5_000;
+    let mut bed = running(spec);
+    bed.keep(1, "charge", "17");
+    bed.start(1, "child", job(2), false);
+    for message in ["a", "b", "c"] {
+        bed.send(1, "message", message, message);
+    }
+    bed.listen(1, 2);
+
+    bed.end(1, completed(1, Some("next"), vec![job(3)]));
+
+    let row = bed.row(1);
+    assert_eq!(
+        (&row.spec.payload.data[..], row.generation(), row.attempts),
+        (&b"next"[..], 1, 1)
+    );
+    assert_eq!(
+        (bed.step_names(1).len(), bed.messages(1)),
+        (2, vec!["b".into(), "c".into()])
+    );
+    assert!(bed.row(2).cancel_asked && bed.state(3).is_some());
+    assert_eq!(
+        bed.send(1, "message", "a", "a"),
+        Reply::Signalled {
+            number: 0,
+            existed: true
+        }
+    );
+    assert!(error_of(bed.send(1, "message", "a", "other")).contains("different name or payload"));
+    assert_eq!(bed.tick(), 5_000, "the deadline still applies");
+}
+
+#[test]
+fn later_enqueue_does_not_replace_the_payload_of_a_continued_job() {
+    let mut bed = Harness::new();
+    bed.open(1, 1);
+    bed.enqueue(entity(1));
+    bed.end(1, completed(0, Some("state"), vec![]));
+    bed.enqueue(unique(2, "account", Until::Finished, OnConflict::Replace));
+    assert_eq!(bed.row(1).spec.payload.data, "state");
+}
+
+#[test]
+fn continuation_waits_for_memory_for_its_children_without_running_again() {
+    let mut spec = entity(1);
+    spec.extras.get_or_insert_default().deadline = 60_000;
+    let mut bed = running(spec);
+    bed.memory_limit = 100;
+    assert_eq!(
+        bed.end(1, completed(0, Some("next"), vec![waiter(2)])),
+        ReportReply::SuccessStored
+    );
+    (bed.memory_limit, bed.now) = (0, bed.now + 1_000);
+    bed.send(1, "message", "a", "a");
+    assert_eq!((bed.started(), bed.row(1).generation()), (vec![1], 1));
+    assert_eq!(
+        (bed.messages(1), bed.state(2)),
+        (vec!["a".into()], Some(JobState::Blocked))
+    );
+}
+
+#[test]
+fn cancelled_job_does_not_continue() {
+    let mut bed = running(job(1));
+    bed.cancel(1);
+    bed.end(1, completed(0, Some("next"), vec![job(2)]));
+    assert_eq!((bed.ended(1).state, bed.state(2)), (JobState::Cancelled, None));
+}
+
+#[test]
+fn signal_that_arrives_during_the_last_step_starts_a_successor_with_the_latest_payload() {
+    let mut bed = with_worker();
+    assert_eq!(bed.send_with_start(1, "a"), holder(1, true, false));
+    bed.listen(1, 1);
+    assert_eq!(bed.send_with_start(2, "b"), holder(1, false, false));
+
+    bed.end(1, succeeded());
+
+    let row = bed.ended(1);
+    let next = row.successor().unwrap().0;
+    assert_eq!((&row.result[..], row.holds_unread_signals()), (&b"done"[..], false));
+    assert_eq!((bed.started(), bed.messages(next)), (vec![next], vec!["b".into()]));
+    assert_eq!(bed.row(next).spec.payload.data, "2");
+    assert_eq!(bed.send_with_start(3, "a"), holder(1, false, true));
+}
+
+#[test]
+fn follow_up_job_with_the_same_key_becomes_the_successor() {
+    let mut bed = with_worker();
+    bed.send_with_start(1, "a");
+    bed.send_with_start(2, "b");
+    bed.listen(1, 1);
+    bed.end(1, completed(1, None, vec![entity(7)]));
+    assert_eq!((bed.started(), bed.messages(7)), (vec![7], vec!["b".into()]));
+}
+
+#[test]
+fn job_that_reads_none_of_its_waiting_signals_becomes_dead() {
+    let mut bed = with_worker();
+    bed.send_with_start(1, "a");
+    assert_eq!(bed.end(1, succeeded()), ReportReply::Accepted(JobState::Dead));
+    let row = bed.ended(1);
+    assert_eq!(&*row.error.as_ref().unwrap().class, SIGNALS_UNREAD);
+
+    bed.redrive(&row, 11);
+    bed.listen(11, 1);
+    assert_eq!(bed.end(11, succeeded()), ReportReply::Accepted(JobState::Succeeded));
+}
+
+#[test]
+fn holder_that_is_stopping_or_full_rejects_the_signal_until_later() {
+    let mut bed = with_worker();
+    bed.comparisons_left = 0;
+    bed.send_with_start(1, "a");
+    let large = "x".repeat(262_000);
+    (0..4).for_each(|id| drop(bed.send(1, "other", &id.to_string(), &large)));
+    let message = "b".repeat(1_000);
+    assert!(matches!(
+        bed.send_with_start(2, &message),
+        Reply::Refused(Refusal::MailboxFull { .. })
+    ));
+    bed.cancel(1);
+    assert_eq!(
+        bed.send_with_start(2, "b"),
+        Reply::Refused(Refusal::HolderStopping(JobId(1)))
+    );
+    bed.end(1, AttemptOutcome::Cancelled);
+    assert_eq!(bed.send_with_start(2, "b"), holder(2, true, false));
+}
+
+#[test]
+fn kind_can_retain_the_results_of_succeeded_jobs() {
+    let mut bed = running(job(1));
+    let defaults = SetDefaults {
+        tenant: "default".into(),
+        level: LimitLevel::Kind,
+        name: "mail".into(),
+        clear: OptionSet::NONE,
+        set: JobDefaults {
+            retain_steps: Some(true),
+            ..JobDefaults::default()
+        },
+    };
+    bed.one(defaults.into());
+    bed.keep(1, "charge", "17");
+    bed.end(1, succeeded());
+    assert_eq!(bed.ended(1).steps[0].result, "17");
+}
+
+/// An action of a sender or of the entity's handler. A handler's number limits the messages that it reads.
+#[derive(Clone, Debug)]
+enum Action {
+    Send,
+    /// Sends an earlier message again.
+    Resend(usize),
+    Continue(u32),
+    Return(u32),
+    /// Reads messages, and fails the attempt.
+    Fail(u32),
+}
+
+fn action() -> impl Strategy<Value = Action> {
+    prop_oneof![
+        5 => Just(Action::Send),
+        2 => (0..100usize).prop_map(Action::Resend),
+        2 => (0..3u32).prop_map(Action::Continue),
+        2 => (1..3u32).prop_map(Action::Return),
+        1 => (1..3u32).prop_map(Action::Fail),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn every_acknowledged_signal_is_read_once_and_in_order(actions in prop::collection::vec(action(), 1..24)) {
+        let (mut bed, mut sent, mut read) = (with_worker(), Vec::<String>::new(), Vec::new());
+        for (id, action) in (1..).zip(actions.into_iter().chain([Action::Return(100)])) {
+            let running = bed.core.running_jobs().next().map(|number| bed.core.jobs[number].spec.id.0);
+            match (&action, running) {
+                (Action::Send, _) => {
+                    sent.push(id.to_string());
+                    bed.send_with_start(id, &id.to_string());
+                }
+                (Action::Resend(at), _) if !sent.is_empty() => drop(bed.send_with_start(id, &sent[at % sent.len()])),
+                (Action::Continue(most) | Action::Return(most) | Action::Fail(most), Some(job)) => {
+                    let mut messages = bed.messages(job);
+                    messages.truncate(*most as usize);
+                    let count = messages.len() as u32;
+                    // The additional wait loses a race, so its signal stays unread.
+                    bed.listen(job, count + 1);
+                    if matches!(action, Action::Fail(_)) {
+                        bed.end(job, failed(true, 1));
+                        bed.tick();
+                    } else {
+                        bed.end(job, completed(count, matches!(action, Action::Continue(_)).then_some("next"), vec![]));
+                        read.extend(messages);
+                    }
+                }
+                _ => {}
+            }
+        }
+        prop_assert_eq!((read, bed.core.live().total()), (sent, 0));
+    }
+}
