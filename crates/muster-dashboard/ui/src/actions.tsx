@@ -6,6 +6,7 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import { newId, readFresh, UNKNOWN, write } from './api';
 import { capital, count, counted, number, priority } from './format';
 import { gather } from './gather';
+import { KEEP_STEPS, keepsSteps, stepsQuestion } from './hooks';
 import { formatJson, typedPayload } from './json';
 import { changed } from './live';
 import { Act, May, To } from './parts';
@@ -233,32 +234,39 @@ export const cancelJobs = (jobs: Job[]): void =>
     },
   });
 
-const redrive = (jobs: Pick<Job, 'id' | 'firstSequence'>[]): Promise<boolean> => {
+const redrive = async (jobs: Pick<Job, 'id' | 'firstSequence'>[], keepSteps?: boolean): Promise<boolean> => {
   // Jobs with an ordering key are redriven one at a time, in the order of their original enqueue.
   const sorted = jobs.slice().sort((a, b) => Number(BigInt(a.firstSequence ?? 0) - BigInt(b.firstSequence ?? 0)));
   const atOnce = jobs.some((job) => job.firstSequence) ? 1 : AT_ONCE;
   let revived = 0;
   let before = 0;
-  return act(async () => {
+  let followUp: Question | undefined;
+  const done = await act(async () => {
     const skipped = await each(sorted, async ({ id }) => {
-      const { job } = await write<{ job?: { existed?: boolean } }>('JobService/RedriveJob', { id });
+      const { job } = await write<{ job?: { existed?: boolean } }>('JobService/RedriveJob', { id, keepSteps }).catch(async (error: CallError) => {
+        if (error.reason === 'FAILURE_HANDLED' && jobs.length === 1) followUp = await stepsQuestion(id);
+        throw error;
+      });
       if (job?.existed) before += 1;
       else revived += 1;
     }, atOnce);
     if (skipped.length === jobs.length) throw new Error(skipped[0]);
     return `${counted(revived, 'job')} redriven${before ? `; ${count(before)} already redriven earlier` : ''}${skipSummary(skipped.length, skipped[0])}.`;
   }, () => revived);
+  if (followUp) ask(followUp);
+  return done;
 };
 
 /** One job is redriven at once: a repeat makes no second one. */
-export const redriveJobs = (jobs: Pick<Job, 'id' | 'firstSequence'>[]): Promise<boolean> | void =>
+export const redriveJobs = (jobs: Pick<Job, 'id' | 'firstSequence' | 'onFailure'>[]): Promise<boolean> | void =>
   jobs.length === 1
     ? redrive(jobs)
     : ask({
         title: `Redrive ${counted(jobs.length, 'job')}?`,
         text: 'Each job is enqueued again as a new job with a full set of attempts. Fix the cause of the failure first.',
         button: `Redrive ${counted(jobs.length, 'job')}`,
-        run: () => redrive(jobs),
+        fields: jobs.some((job) => job.onFailure) ? [KEEP_STEPS] : [],
+        run: (values) => redrive(jobs, keepsSteps(values)),
       });
 
 /** A call that takes ids, and says how many it `did` and why it left others. */
@@ -313,10 +321,11 @@ const startGroupRedrive = (group: DeadGroup, parent?: string): Promise<boolean> 
           { name: 'limit', least: 1, label: 'Maximum number of jobs', hint: 'Use a small number to test a fix on the newest jobs. Leave empty to redrive all jobs.' },
           { name: 'rate', least: 1, label: 'Jobs per second', hint: 'Limits the load on downstream services. Leave empty for no limit.' },
           { name: 'changes', label: 'Payload changes (JSON merge patch)', hint: 'Optional. These fields replace the same fields in each payload; null removes a field.' },
+          KEEP_STEPS,
         ],
-        run: ({ limit, rate, changes }) =>
+        run: ({ limit, rate, changes, ...values }) =>
           act(async () => {
-            const request = { jobs: displayedJobs(group), limit: given(limit), rate: given(rate) && { count: given(rate) }, mergeJson: given(changes) };
+            const request = { jobs: displayedJobs(group), limit: given(limit), rate: given(rate) && { count: given(rate) }, mergeJson: given(changes), keepSteps: keepsSteps(values) };
             await write('DeadJobService/StartRedrive', request);
             go(address('dead'));
             return 'Redrive started.';

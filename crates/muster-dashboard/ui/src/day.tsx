@@ -65,6 +65,7 @@ export const Figures = ({ all, queues, busy }: { all: boolean; queues?: Queue[];
   const slots = Math.max(busy ?? 0, sum(workers, (worker) => worker.slots ?? 1));
   const [slowest] = [...(queues ?? [])].sort((one, other) => millis(other.oldestWait) - millis(one.oldestWait));
   const wait = millis(slowest?.oldestWait);
+  const blocked = sum(queues ?? [], (queue) => queue.blocked);
   const whole = hour?.points.slice(0, -1) ?? [];
   const lately = hour?.points.slice(-5);
   return (
@@ -79,7 +80,7 @@ export const Figures = ({ all, queues, busy }: { all: boolean; queues?: Queue[];
         <Trend values={whole.map((point) => millis(point.meanWait))} tone="run" />
       </Figure>
       <Figure name="Longest wait" value={queues && (wait ? span(wait) : 'none')} unit={wait ? `in ${tenant.value} / ${slowest?.name}` : `tenant ${tenant.value}`}>
-        {queues && <small>{counted(sum(queues, (queue) => queue.available), 'job')} waiting</small>}
+        {queues && <small>{counted(sum(queues, (queue) => queue.available), 'job')} ready to start{blocked > 0 && `, ${count(blocked)} suspended or blocked`}</small>}
       </Figure>
       <Figure name="Busy slots" value={busy === undefined ? undefined : `${count(busy)} of ${count(slots)}`} unit={counted(workers.length, 'worker')}>
         <Bar part={slots && (busy ?? 0) / slots} label="busy slots" />

@@ -2,7 +2,7 @@
 
 import { signal } from '@preact/signals';
 import { read } from './api';
-import { number } from './format';
+import { number, sum } from './format';
 import { tenant } from './route';
 import type { DeadGroup, DeadGroups } from './types';
 
@@ -10,6 +10,8 @@ export interface Dead extends DeadGroups {
   groups: DeadGroup[];
   /** Of all groups. */
   jobs: number;
+  /** The number of jobs other than children whose failures were passed to their parents. */
+  unhandled: number;
 }
 
 /** How many each tenant had when anything looked last, so that the menu says what the page says. */
@@ -19,6 +21,7 @@ export const findDead = async (owner = tenant.value): Promise<Dead> => {
   const found = await read<DeadGroups>('DeadJobService/ListDeadGroups', {}, owner);
   const groups = found.groups ?? [];
   const jobs = groups.reduce((sum, group) => sum + number(group.jobs), number(found.moreJobs));
-  deadJobs.value = new Map(deadJobs.value).set(owner, jobs);
-  return { ...found, groups, jobs };
+  const unhandled = jobs - sum(groups, (group) => (group.children ? group.jobs : 0));
+  deadJobs.value = new Map(deadJobs.value).set(owner, unhandled);
+  return { ...found, groups, jobs, unhandled };
 };

@@ -19,6 +19,7 @@ const fields = (now: JobDefaults) => [
   { name: 'priority', label: 'Priority', options: ['', ...PRIORITIES], value: plain(now.priority), read: (text: string) => `PRIORITY_${text.toUpperCase()}` },
   { name: 'slots', label: 'Slots', least: 1, value: String(now.slots ?? ''), read: Number },
   { name: 'required_labels', label: 'Required labels', hint: 'Example: gpu=a100, zone=eu', value: pairs(now.requiredLabels), read: readPairs },
+  { name: 'retain_steps', label: 'Retain step results after success', options: ['', 'yes'], hint: 'Also applies to existing jobs when they finish.', value: now.retainSteps ? 'yes' : '', read: Boolean },
 ];
 
 const edit = (what: string, name: string, now: JobDefaults) =>
@@ -56,6 +57,7 @@ export const Defaults = ({ what, name, of }: { what: 'queue' | 'kind'; name: str
           ['Preferred labels', pairs(of.preferredLabels)],
           ['Unique keys are held', of.uniqueHoldFor ? `for ${span(millis(of.uniqueHoldFor))}` : of.uniqueUntil && `until ${plain(of.uniqueUntil)}`],
           ['On unique key conflict', plain(of.onConflict)],
+          ['Step results', of.retainSteps && 'Retained after success'],
         ]}
       />
     ) : (

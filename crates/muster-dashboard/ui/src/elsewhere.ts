@@ -21,7 +21,7 @@ const weight = (one: Tenant): number => number(one.totals?.dead) + number(one.av
 const look = async (owner: Tenant): Promise<Trouble> => {
   const { queues = [] } = await read<{ queues?: Queue[] }>('QueueService/ListQueues', {}, owner.name);
   const { kinds = [] } = await read<{ kinds?: Kind[] }>('KindService/ListKinds', {}, owner.name);
-  const dead = number(owner.totals?.dead) ? (await findDead(owner.name)).jobs : 0;
+  const dead = number(owner.totals?.dead) ? (await findDead(owner.name)).unhandled : 0;
   const lost = queues.reduce((sum, queue) => sum + number(queue.unroutable), 0);
   const paused = queues.filter((queue) => queue.paused).length;
   const pausedKinds = kinds.filter((kind) => kind.paused).length;

@@ -3,8 +3,9 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { Pause } from './actions';
 import { read } from './api';
-import { ago, capital, count, counted, millis, number, pairs, perTime, plain, span } from './format';
+import { ago, capital, count, counted, millis, number, perTime, plain, span } from './format';
 import { gather } from './gather';
+import { labelRequirement } from './labels';
 import { useLive } from './live';
 import { JobLink, To, WorkerLink } from './parts';
 import { PausedBy } from './pauses';
@@ -27,7 +28,7 @@ export const lack = (match: WorkerMatch | undefined, job: Pick<Job & Unroutable,
   if (!has(match?.queue)) return `no worker serves the queue ${job.queue}`;
   if (!has(match?.kind)) return `no worker has a handler for ${job.kind}`;
   if (!has(match?.version)) return `no worker of this queue supports schema version ${job.schemaVersion ?? 1} of ${job.kind}`;
-  if (!has(match?.labels)) return `no worker for this queue and kind has the labels ${pairs(job.requiredLabels)}`;
+  if (!has(match?.labels)) return `no worker for this queue and kind ${labelRequirement(job)}`;
   if (!has(match?.accept) && has(match?.otherBuild)) return 'a rollout excludes the builds of all matching workers';
   if (!has(match?.accept)) return `no worker has ${count(job.slots)} slots`;
   return 'all matching workers are draining or shutting down';
@@ -160,6 +161,13 @@ const sentence = (reason: WaitReason, told: Explanation): Sentence => {
     };
   }
   if (reason.steps) return stepsWait(reason.steps);
+  if (reason.rollout) {
+    return {
+      title: `Waiting for the rollout of build ${reason.rollout.build} to be promoted or rolled back`,
+      more: 'The job has stored steps on the new build, and has only one attempt left.',
+      help: <To page="rollouts" class="button">View rollouts</To>,
+    };
+  }
   if (reason.limit) return limit(reason.limit);
   if (!reason.noSlot) return { title: 'The dashboard cannot display the reason; run this command for details', more: <code>muster job explain {job.id}</code> };
   return {

@@ -11,7 +11,7 @@ import { param, type Query, refine } from './route';
 import type { Kind, Queue } from './types';
 
 /** Filters as the address has them, and what people call them. */
-export const FILTERS = { state: 'state', queue: 'queue', kind: 'kind', group: 'error group', origin: 'origin', parent: 'parent job', tag: 'tag', correlation: 'correlation ID', ended: 'finished within', from: 'finished from', to: 'finished before', stuck: 'possibly stuck', idempotency: 'idempotency key', unique: 'unique key', suffix: 'short ID', replayOf: 'replay of' };
+export const FILTERS = { state: 'state', queue: 'queue', kind: 'kind', group: 'error group', origin: 'origin', parent: 'parent job', tag: 'tag', correlation: 'correlation ID', ended: 'finished within', from: 'finished from', to: 'finished before', stuck: 'possibly stuck', unread: 'unread signals', idempotency: 'idempotency key', unique: 'unique key', suffix: 'short ID', replayOf: 'replay of' };
 
 const MINUTES: Record<string, number> = { '15 min': 15, '1 h': 60, '24 h': 1440, '7 d': 10_080 };
 
@@ -30,6 +30,7 @@ export const request = () => {
     origin: `JOB_ORIGIN_${param('origin').toUpperCase() || 'UNSPECIFIED'}`,
     states: states().map((state) => `JOB_STATE_${state.toUpperCase()}`),
     suspectedStuck: Boolean(param('stuck')),
+    unreadSignals: Boolean(param('unread')) || undefined,
     endedFrom: param('from') || (minutes ? new Date(Date.now() - minutes * 60_000).toISOString() : undefined),
     endedBefore: param('to') || undefined,
     idempotencyKey: param('idempotency'),
@@ -95,7 +96,7 @@ export const Facets = () => {
         title="State"
         name="state"
         options={[...LIVE, ...ENDED].map((value) => ({ value, jobs: inState(value) }))}
-        choose={(state) => ({ state: [...states(), state].join(','), group: '', stuck: '', ...(!isEnd(state) && { ended: '', from: '', to: '' }) })}
+        choose={(state) => ({ state: [...states(), state].join(','), group: '', stuck: '', ...(!isEnd(state) && { ended: '', from: '', to: '', unread: '' }) })}
       />
       <Facet title="Queue" name="queue" options={queues.map((queue) => ({ value: queue.name, jobs: only('state', 'queue') ? within([queue], states(), LIVE) : undefined }))} />
       <Facet title="Kind" name="kind" options={kinds.map((kind) => ({ value: kind.name, jobs: only('state', 'kind') ? within([kind], states(), OF_KINDS) : undefined }))} />
@@ -108,7 +109,7 @@ export const Facets = () => {
         choose={() => ({ state: '', stuck: '' })}
       />
       <Facet title="Finished within" name="ended" options={Object.keys(MINUTES).map((value) => ({ value }))} choose={() => ({ state: states().filter(isEnd).join(','), stuck: '', from: '', to: '' })} />
-      <Facet title="Origin" name="origin" options={['api', 'schedule', 'event', 'parent', 'callback', 'redrive', 'replay', 'cancel', 'alert'].map((value) => ({ value }))} />
+      <Facet title="Origin" name="origin" options={['api', 'schedule', 'event', 'parent', 'callback', 'redrive', 'replay', 'cancel', 'alert'].map((value) => ({ value, label: value === 'cancel' ? 'hook' : value }))} />
       <Facet title="Running" name="stuck" options={[{ value: 'yes', label: FILTERS.stuck }]} choose={() => ({ state: '', group: '', ended: '', from: '', to: '' })} />
     </aside>
   );

@@ -27,7 +27,8 @@ export const gather = async (request: object, wanted: number, next?: string, cal
   const jobs: Job[] = [];
   for (let made = 0; made < calls && jobs.length < wanted && (next || !made); made += 1) {
     const page = await readPage({ ...request, pageSize: Math.min(1000, wanted - jobs.length), pageToken: next });
-    jobs.push(...(page.jobs ?? []));
+    // A node of release 0.4 ignores the filter for unread signals.
+    jobs.push(...(page.jobs ?? []).filter((job) => !(request as JobFilter).unreadSignals || (job.unreadSignals && !job.successor && !job.redrivenAs)));
     next = page.nextPageToken;
   }
   return { jobs, next };

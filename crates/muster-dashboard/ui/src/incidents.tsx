@@ -1,8 +1,10 @@
-// Finds the firing alerts, failing kinds and builds, expiring jobs and failing schedules that the overview lists under "Needs attention".
+// Finds the firing alerts, failing kinds and builds, expiring jobs, failing schedules and unread signals that the overview lists under "Needs attention".
 
 import type { ComponentChildren, JSX } from 'preact';
 import { read } from './api';
-import { ago, count, counted, failure, isId, millis, number, percent, plain, span } from './format';
+import { type Dead, findDead } from './dead';
+import { ago, count, counted, failure, isId, millis, number, percent, plain, span, sum } from './format';
+import { gather } from './gather';
 import { useLive } from './live';
 import { To } from './parts';
 import { seesAllTenants } from './range';
@@ -10,11 +12,13 @@ import { failingBuilds } from './rollout-status';
 import { tenant } from './route';
 import { queryStats } from './statistics';
 import { formatTime } from './time';
-import type { Activity, AlertRule, AlertRuleStatus, DeadGroup, Explanation, ListAlertsResponse, QueryStatsRequest, RecentFailure, Schedule, StatsGroup } from './types';
+import type { Activity, AlertRule, AlertRuleStatus, DeadGroup, Explanation, JobPage, ListAlertsResponse, QueryStatsRequest, RecentFailure, Schedule, StatsGroup } from './types';
 
 export interface Incident {
   id: string;
   label: string;
+  /** False for a warning. Defaults to true. */
+  bad?: boolean;
   title: ComponentChildren;
   more: ComponentChildren;
   /** The buttons. */
@@ -33,6 +37,8 @@ const FAILING_RATE = 0.1;
 /** A kind whose last failure is older than this is no longer reported. */
 const FAILURE_MAX_AGE = 15 * 60_000;
 const MAX_ERROR_LENGTH = 200;
+/** The number of jobs with unread signals that are counted. */
+const MAX_UNREAD_JOBS = 100;
 
 /** Dead jobs count as the same problem as their kind's current failures only if one of them died recently. */
 export const deadTopic = ({ kind, lastAt }: DeadGroup): string | undefined =>
@@ -75,7 +81,7 @@ const expiringKind = ({ tenant: owner, kind, total, depth }: StatsGroup): Incide
   label: 'expiring',
   topic: topic('expiring', owner, kind),
   title: <><b>{counted(total?.expired, 'job')}</b> of kind <b>{kind}</b>{inTenant(owner)} expired in the last hour</>,
-  more: depth?.oldestWait ? `${counted(depth.available, 'job')} waiting now, the oldest for ${span(millis(depth.oldestWait))}` : 'No jobs of this kind are waiting now',
+  more: depth?.oldestWait ? `${counted(depth.available, 'job')} waiting now, the oldest for ${span(millis(depth.oldestWait))}` : 'No jobs of this kind are ready to start now',
   children: <To page="jobs" query={{ kind, state: 'expired', tenant: owner }} class="button">View jobs</To>,
 });
 
@@ -116,32 +122,71 @@ const failingSchedules = ({ name, paused, lastRun }: Schedule): Incident[] => {
   }];
 };
 
-/** The failing kinds and builds, the kinds with expired jobs, and the firing alerts. */
-const findIncidents = async (): Promise<Record<'failing' | 'builds' | 'expiring' | 'alerts', Incident[]>> => {
+/** One entry for each kind with finished jobs that hold unread signals. Dead jobs have their own entries. */
+const unreadSignals = async (): Promise<Incident[]> => {
+  const states = ['succeeded', 'cancelled', 'expired'];
+  const { jobs, next } = await gather({ unreadSignals: true, states: states.map((state) => `JOB_STATE_${state.toUpperCase()}`) }, MAX_UNREAD_JOBS, undefined, 1);
+  return [...new Set(jobs.map((job) => job.kind))].map((kind) => {
+    const own = jobs.filter((job) => job.kind === kind);
+    return {
+      id: `unread ${kind}`,
+      label: 'unread',
+      bad: false,
+      title: <>{next && 'At least '}<b>{counted(own.length, 'job')}</b> of kind <b>{kind}</b> finished with {counted(sum(own, (job) => job.unreadSignals), 'unread signal')}</>,
+      more: `The latest ${plain(own[0]?.state) === 'cancelled' ? 'was cancelled' : plain(own[0]?.state)} ${ago(own[0]?.endedAt)}. A job is listed until it is redriven or deleted`,
+      children: own.length === 1 && !next
+        ? <To page="job" query={{ id: own[0]?.id }} class="button">View job</To>
+        : <To page="jobs" query={{ kind, state: states.join(','), unread: 'yes' }} class="button">View jobs</To>,
+    };
+  });
+};
+
+/**
+ * Whether a kind's failures have all been passed to parents: its latest failure is a dead child, no other job of the kind
+ * died recently, and none is waiting for a retry.
+ */
+const isHandledByParents = async ({ tenant: owner, kind, lastFailure }: StatsGroup, dead: Promise<Dead>): Promise<boolean> => {
+  const groups = (await dead).groups.filter((group) => group.kind === kind && deadTopic(group));
+  const isLatest = (group: DeadGroup): boolean => group.lastJobId === lastFailure?.jobId || Date.parse(group.lastAt ?? '') >= Date.parse(lastFailure?.at ?? '');
+  if (!groups.some(isLatest) || !groups.every((group) => group.children)) return false;
+  return !(await read<JobPage>('JobService/ListJobs', { kind, states: ['JOB_STATE_RETRYING'], pageSize: 1 }, owner)).jobs;
+};
+
+/** The failing kinds and builds, the kinds with expired jobs or unread signals, and the firing alerts. */
+const findIncidents = async (): Promise<Record<'failing' | 'builds' | 'expiring' | 'alerts' | 'unread', Incident[]>> => {
   const allTenants = seesAllTenants();
   const request: QueryStatsRequest = { allTenants, groupBy: ['STATS_DIMENSION_TENANT', 'STATS_DIMENSION_KIND'], limit: 200 };
-  const [hour, recent, { rules = [] }, builds] = await Promise.all([
+  const [hour, recent, { rules = [] }, builds, unread] = await Promise.all([
     queryStats({ ...request, since: '3600s' }),
     queryStats({ ...request, since: '300s' }),
     read<ListAlertsResponse>('AlertService/ListAlerts', { allTenants, firingOnly: true }),
     failingBuilds(),
+    unreadSignals(),
   ]);
   const kinds = hour.groups?.filter((group) => group.kind) ?? [];
-  const failing = kinds.flatMap((group) => {
+  const deadByTenant = new Map<string | undefined, Promise<Dead>>();
+  const deadOf = (owner: string | undefined): Promise<Dead> => {
+    const dead = deadByTenant.get(owner) ?? findDead(owner);
+    deadByTenant.set(owner, dead);
+    return dead;
+  };
+  const failing = await Promise.all(kinds.map(async (group) => {
     if (!group.failingSince || Date.parse(hour.to ?? '') - Date.parse(group.lastFailure?.at ?? '') > FAILURE_MAX_AGE) return [];
     // While all jobs of a kind are in backoff, it has no recent attempts but is still failing.
     const latest = recent.groups?.find((other) => other.tenant === group.tenant && other.kind === group.kind)?.total;
     const [activity, period] = finishedAttempts(latest) ? [latest, '5 minutes'] : [group.total, 'hour'];
-    return number(activity?.failureRate) >= FAILING_RATE ? [failingKind(group, activity, period)] : [];
-  });
-  return { failing, builds, expiring: kinds.filter((group) => number(group.total?.expired)).map(expiringKind), alerts: rules.flatMap(firingAlerts) };
+    if (number(activity?.failureRate) < FAILING_RATE) return [];
+    const isHandled = number(group.total?.dead) > 0 && (await isHandledByParents(group, deadOf(group.tenant)).catch(() => false));
+    return isHandled ? [] : [failingKind(group, activity, period)];
+  }));
+  return { failing: failing.flat(), builds, unread, expiring: kinds.filter((group) => number(group.total?.expired)).map(expiringKind), alerts: rules.flatMap(firingAlerts) };
 };
 
 /** The incidents, in one list per type. `known` is false until they have been loaded. */
 export const useIncidents = (schedules: Schedule[] = []): { lists: Incident[][]; known: boolean; error?: Error } => {
   const { value, error } = useLive('incidents', findIncidents, { pause: 5000 });
-  const { alerts = [], failing = [], builds = [], expiring = [] } = value ?? {};
-  return { lists: [alerts, failing, builds, schedules.flatMap(failingSchedules), expiring], known: Boolean(value), error };
+  const { alerts = [], failing = [], builds = [], expiring = [], unread = [] } = value ?? {};
+  return { lists: [alerts, failing, builds, schedules.flatMap(failingSchedules), expiring, unread], known: Boolean(value), error };
 };
 
 /**

@@ -3,8 +3,10 @@
 import type { JSX } from 'preact';
 import { act, ask, complain } from './actions';
 import { readFresh, write } from './api';
+import { findDead } from './dead';
 import { count, counted, ENDED, number, plain } from './format';
 import type { JobFilter } from './gather';
+import { KEEP_STEPS, keepsSteps } from './hooks';
 import { Act, May } from './parts';
 import { address, go } from './route';
 import { formatTime } from './time';
@@ -90,6 +92,10 @@ const bulkStates = (action: BulkAction, { states, group }: EndedJobs): JobState[
 /** Counts the matching jobs, asks for confirmation, and starts a redrive or replay of no more than the counted jobs. */
 const startBulk = async (action: BulkAction, filter: EndedJobs): Promise<void> => {
   const { method, effect, progress } = BULK[action];
+  const groups = action === 'Redrive' && filter.group ? (await findDead().catch(() => undefined))?.groups : undefined;
+  if (groups?.some(({ id, children }) => children && id === filter.group)) {
+    return ask({ title: 'Nothing to redrive', text: 'These jobs are children whose failures were passed to their parents. Redrive the parents that did not succeed.', button: 'Close' });
+  }
   const counting = await dryRun({ ...filter, states: bulkStates(action, filter), notRedriven: action === 'Redrive' }).catch(complain);
   if (!counting) return;
   const { jobs, total } = counting;
@@ -101,10 +107,11 @@ const startBulk = async (action: BulkAction, filter: EndedJobs): Promise<void> =
     fields: [
       { name: 'limit', least: 1, label: 'Maximum number of jobs', hint: 'Leave empty to include all counted jobs.' },
       { name: 'rate', least: 1, label: 'Jobs per second', hint: 'Limits the load on downstream services. Leave empty for no limit.' },
+      ...(action === 'Redrive' ? [KEEP_STEPS] : []),
     ],
-    run: ({ limit, rate }) =>
+    run: ({ limit, rate, ...values }) =>
       act(async () => {
-        await write(method, { jobs, limit: Math.min(total, Number(limit) || total), rate: rate ? { count: Number(rate) } : undefined });
+        await write(method, { jobs, limit: Math.min(total, Number(limit) || total), rate: rate ? { count: Number(rate) } : undefined, keepSteps: keepsSteps(values) });
         go(progress());
         return `${action} started.`;
       }),
@@ -113,8 +120,8 @@ const startBulk = async (action: BulkAction, filter: EndedJobs): Promise<void> =
 
 /** The buttons that redrive or replay all jobs of a list. There are none if the list uses a filter that bulk actions do not support. */
 export const BulkButtons = ({ filter }: { filter: JobFilter }): JSX.Element | null => {
-  const { suspectedStuck, idempotencyKey, uniqueKey, idSuffix, replayOf, ...jobs } = filter;
-  if (suspectedStuck || idempotencyKey || uniqueKey || idSuffix || replayOf) return null;
+  const { suspectedStuck, unreadSignals, idempotencyKey, uniqueKey, idSuffix, replayOf, ...jobs } = filter;
+  if (suspectedStuck || unreadSignals || idempotencyKey || uniqueKey || idSuffix || replayOf) return null;
   const actions = (['Redrive', 'Replay'] as const).filter((action) => bulkStates(action, jobs).length);
   return <May right="OPERATE">{actions.map((action) => <Act key={action} run={() => startBulk(action, jobs)}>{action} matching jobs…</Act>)}</May>;
 };

@@ -2,9 +2,11 @@
 
 import { act, ask } from './actions';
 import { newId, readFresh, write } from './api';
+import { redriveAndOpen } from './hooks';
 import { isEncrypted, textPayload } from './json';
 import { address, go } from './route';
-import type { Job, RedriveJobResponse, RunJobsNowResponse, SignalJobResponse, StepRecord } from './types';
+import { backoffOf, type StepRow } from './step-rows';
+import type { Job, RunJobsNowResponse, SignalJobResponse, StepRecord } from './types';
 
 const pendingSteps = (job: Job, type: StepRecord['type']): StepRecord[] =>
   (job.timeline ?? []).filter((step) => step.type === type && step.state === 'STEP_STATE_PENDING');
@@ -16,9 +18,10 @@ export const nextTimer = (job: Job): StepRecord | undefined =>
     .toSorted((a, b) => Date.parse(a.until ?? '') - Date.parse(b.until ?? ''))[0];
 
 export const completeTimer = (job: Job): void => {
-  const name = nextTimer(job)?.name;
+  const timer = nextTimer(job);
+  const [name, backoff] = [timer?.name, timer && backoffOf(timer)];
   ask({
-    title: `Complete the timer ${name} now?`,
+    title: backoff ? `Try the step ${backoff.name} again now?` : `Complete the timer ${name} now?`,
     text: 'The handler continues as if the time had passed. This cannot be undone.',
     button: 'Complete timer',
     run: () =>
@@ -56,15 +59,10 @@ export const sendSignal = (job: Job): void => {
   });
 };
 
-export const redriveFromStep = (id: string, fromStep = ''): void =>
+export const redriveFromStep = (id: string, { step, firstName }: StepRow): void =>
   ask({
-    title: `Redrive from the step ${fromStep}?`,
+    title: `Redrive from the step ${step.name}?`,
     text: 'The new job keeps only the earlier steps. This step and all later ones run again, so their side effects are repeated, and later signals must be sent again.',
     button: 'Redrive from this step',
-    run: () =>
-      act(async () => {
-        const { job } = await write<RedriveJobResponse>('JobService/RedriveJob', { id, fromStep });
-        go(address('job', { id: job?.id }));
-        return job?.existed ? 'The job had already been redriven, so nothing changed.' : 'Job redriven.';
-      }),
+    run: () => redriveAndOpen({ id, fromStep: firstName }),
   });

@@ -118,6 +118,7 @@ export type JobDefaults = {
   onConflict?: OnConflict;
   heartbeatTimeout?: Duration;
   deadline?: Duration;
+  retainSteps?: boolean;
 };
 
 export type GetQueueRequest = {
@@ -886,6 +887,7 @@ export type DeadGroup = {
   error?: JobError;
   lastJobId?: string;
   commonMessage?: string;
+  children?: boolean;
 };
 
 export type ListDeadGroupsRequest = {
@@ -906,6 +908,7 @@ export type StartRedriveRequest = {
   limit?: string;
   payload?: Payload;
   mergeJson?: string;
+  keepSteps?: boolean;
 };
 
 export type StartRedriveResponse = {
@@ -1209,6 +1212,7 @@ export type JobSpec = {
   nonce?: string;
   onCancel?: JobSpec;
   unique?: Unique;
+  onFailure?: JobSpec;
   tags?: string[];
   heartbeatTimeout?: Duration;
   deadline?: Duration;
@@ -1353,6 +1357,11 @@ export type Job = {
   suspended?: boolean;
   suspensions?: number;
   parentStep?: string;
+  generation?: number;
+  unreadSignals?: number;
+  successor?: string;
+  onFailure?: string;
+  onFailureJob?: JobSpec;
 };
 
 export type Progress = {
@@ -1367,6 +1376,7 @@ export type Step = {
   name?: string;
   result?: string;
   position?: number;
+  ordered?: boolean;
 };
 
 export type StepId = {
@@ -1396,6 +1406,11 @@ export type StepRecord = {
   childState?: JobState;
   detached?: boolean;
   openedPosition?: number;
+  ordered?: boolean;
+  duration?: Duration;
+  retried?: boolean;
+  argumentsDigest?: string;
+  unread?: boolean;
 };
 
 export type Attempt = {
@@ -1504,12 +1519,17 @@ export type WaitReason = {
   steps?: StepsWait;
   memory?: MemoryWait;
   backlog?: BacklogWait;
+  rollout?: RolloutWait;
 };
 
 export type MemoryWait = {
 };
 
 export type BacklogWait = {
+};
+
+export type RolloutWait = {
+  build?: string;
 };
 
 export type NotDue = {
@@ -1547,6 +1567,10 @@ export type StepsWait = {
   remaining?: number;
   pending?: number;
   first?: StepRecord[];
+  recheckAt?: Timestamp;
+  rechecks?: number;
+  linger?: Duration;
+  busy?: string;
 };
 
 export type WaitedJob = {
@@ -1662,6 +1686,7 @@ export type ListJobsRequest = {
   parent?: string;
   origin?: JobOrigin;
   includeData?: boolean;
+  unreadSignals?: boolean;
 };
 
 export type ListJobsResponse = {
@@ -1745,6 +1770,7 @@ export type RedriveJobRequest = {
   id?: string;
   newId?: string;
   fromStep?: string;
+  keepSteps?: boolean;
 };
 
 export type RedriveJobResponse = {
@@ -1761,6 +1787,19 @@ export type SignalJobRequest = {
 export type SignalJobResponse = {
   jobId?: string;
   signalNumber?: number;
+  existed?: boolean;
+};
+
+export type SignalWithStartRequest = {
+  job?: JobSpec;
+  name?: string;
+  payload?: Payload;
+  signalId?: string;
+};
+
+export type SignalWithStartResponse = {
+  jobId?: string;
+  started?: boolean;
   existed?: boolean;
 };
 
@@ -2514,6 +2553,7 @@ export type WorkerHello = {
   confirmsStarts?: boolean;
   reconnectGrace?: Duration;
   resume?: WorkerResume;
+  reportsSignals?: boolean;
 };
 
 export type WorkerResume = {
@@ -2575,12 +2615,26 @@ export type AttemptReport = {
   cancelled?: AttemptCancelled;
   throttled?: Throttled;
   suspended?: Suspended;
+  continued?: Continued;
 };
 
 export type Succeeded = {
   result?: string;
   resultJson?: Value;
   children?: JobSpec[];
+  readSignals?: ReadSignals;
+};
+
+export type ReadSignals = {
+  signals?: StepId[];
+};
+
+export type Continued = {
+  payload?: Payload;
+  schemaVersion?: number;
+  children?: JobSpec[];
+  readSignals?: ReadSignals;
+  metadata?: { [key: string]: string };
 };
 
 export type Failed = {
@@ -2594,6 +2648,9 @@ export type Failed = {
 export type Suspended = {
   steps?: StepId[];
   count?: number;
+  linger?: Duration;
+  recheckAfter?: Duration;
+  busy?: string;
 };
 
 export type Preempted = {
@@ -2662,6 +2719,20 @@ export type LeasedJob = {
   suspect?: boolean;
   isolation?: Isolation;
   timeline?: StepRecord[];
+  featureLevel?: number;
+  linger?: Duration;
+  rechecks?: number;
+  generation?: number;
+  failedJob?: FailedJob;
+};
+
+export type FailedJob = {
+  id?: string;
+  kind?: string;
+  state?: JobState;
+  error?: JobError;
+  steps?: Step[];
+  timeline?: StepRecord[];
 };
 
 export type ReportAck = {
@@ -2690,6 +2761,7 @@ export type FetchJobsRequest = {
   leaseFor?: Duration;
   name?: string;
   confirmsStarts?: boolean;
+  reportsSignals?: boolean;
 };
 
 export type FetchJobsResponse = {
@@ -2709,9 +2781,14 @@ export type KeepStepRequest = {
   fence?: string;
   step?: Step;
   error?: JobError;
+  afterPosition?: number;
+  duration?: Duration;
+  retried?: boolean;
 };
 
 export type KeepStepResponse = {
+  position?: number;
+  steps?: StepRecord[];
 };
 
 export type OpenStepsRequest = {
@@ -2719,6 +2796,8 @@ export type OpenStepsRequest = {
   fence?: string;
   steps?: NewStep[];
   afterPosition?: number;
+  withFunctions?: boolean;
+  wait?: Duration;
 };
 
 export type NewStep = {
@@ -2727,6 +2806,7 @@ export type NewStep = {
   event?: EventStep;
   child?: ChildStep;
   signal?: SignalStep;
+  ordered?: boolean;
 };
 
 export type TimerStep = {
@@ -2745,6 +2825,7 @@ export type EventStep = {
 export type ChildStep = {
   job?: JobSpec;
   detach?: boolean;
+  argumentsDigest?: string;
 };
 
 export type SignalStep = {
@@ -2754,6 +2835,21 @@ export type SignalStep = {
 
 export type OpenStepsResponse = {
   steps?: StepRecord[];
+};
+
+export type AmendSuspensionsRequest = {
+  amendments?: SuspensionAmendment[];
+};
+
+export type SuspensionAmendment = {
+  jobId?: string;
+  fence?: string;
+  isFinal?: boolean;
+  linger?: Duration;
+  busy?: string;
+};
+
+export type AmendSuspensionsResponse = {
 };
 
 export type ConfirmStartRequest = {

@@ -447,8 +447,7 @@ scenario('the dead child of a durable function leads to its parent', async (page
   await suspend(await fetchJob('caller'), [{ name: 'charge', child: { job: { kind: 'callee', maxAttempts: 1 } } }]);
   await failJob('callee');
   await visit(page, `${cluster.url}/dead`);
-  await clickInRow(page, 'callee', 'Redrive');
-  await page.getByRole('link', { name: 'the parent of the newest job' }).click();
+  await clickInRow(page, 'callee', 'Latest parent');
   await page.locator('h1').getByText(id).waitFor();
   assert.match(await stepRow(page, 'charge').innerText(), /dead[^]*broken/);
 });

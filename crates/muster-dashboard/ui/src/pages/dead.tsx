@@ -1,12 +1,13 @@
 // Dead jobs in groups of one cause, to be redriven together.
 
-import { change, discardGroup, redriveGroup } from '../actions';
+import { change, complain, discardGroup, redriveGroup } from '../actions';
 import { may, readFresh } from '../api';
 import { findDead } from '../dead';
 import { ago, count, counted, failure, number, perTime } from '../format';
+import { gather } from '../gather';
 import { useLive } from '../live';
 import { Act, Card, Empty, May, Pill, Shown, Table, Title, To } from '../parts';
-import { param } from '../route';
+import { address, go, param } from '../route';
 import type { DeadGroup, Redrive } from '../types';
 import { JobList } from './jobs';
 
@@ -48,6 +49,11 @@ export const Redrives = ({ replays = false }) => {
   );
 };
 
+const CHILDREN = 'The failures of these children were passed to their parents. If a parent did not succeed, redrive the parent, which starts its child again.';
+
+/** Opens the parent of a group's newest job. */
+const openParent = (group: DeadGroup) => gather({ group: group.id }, 1).then(({ jobs }) => jobs[0] && go(address('job', { id: jobs[0].parent })), complain);
+
 const Group = ({ group }: { group: DeadGroup }) => (
   <>
     <div class="crumbs">
@@ -58,12 +64,13 @@ const Group = ({ group }: { group: DeadGroup }) => (
         <May right="OPERATE">
           <To page="jobs" query={{ group: group.id }} class="button">Select a time range</To>
           <Act run={() => discardGroup(group)}>Delete…</Act>
-          <Act first run={() => redriveGroup(group)}>Redrive {count(group.jobs)}</Act>
+          {!group.children && <Act first run={() => redriveGroup(group)}>Redrive {count(group.jobs)}</Act>}
         </May>
       }
     >
-      {group.kind} <Pill tone="bad">{count(group.jobs)} dead</Pill>
+      {group.kind} <Pill tone="bad">{count(group.jobs)} dead</Pill> {group.children && <Pill tone="calm">children</Pill>}
     </Title>
+    {group.children && <p class="aside">{CHILDREN}</p>}
     <Card title="Latest error" note={`First seen ${ago(group.firstAt)}, last seen ${ago(group.lastAt)}`}>
       <pre tabIndex={0}>{failure(group.error) || 'No error was reported.'}</pre>
     </Card>
@@ -98,16 +105,17 @@ export const DeadPage = () => {
                 id={(one) => one.id}
                 columns={[
                   { head: 'Jobs', cell: (one) => count(one.jobs), n: true },
-                  { head: 'Kind', cell: (one) => <To page="dead" query={{ group: one.id }}>{one.kind}</To> },
+                  { head: 'Kind', cell: (one) => <><To page="dead" query={{ group: one.id }}>{one.kind}</To> {one.children && <Pill tone="calm">children</Pill>}</> },
                   { head: 'Last error', cell: (one) => <code class="text">{failure(one.error).slice(0, ERROR) || 'No error reported'}</code> },
                   { head: 'Last seen', cell: (one) => ago(one.lastAt), n: true, wide: true },
                   { head: 'First seen', cell: (one) => ago(one.firstAt), n: true, wide: true },
-                  { head: '', cell: (one) => may('OPERATE') && <Act run={() => redriveGroup(one)}>Redrive</Act>, n: true },
+                  { head: '', cell: (one) => (one.children ? <Act run={() => openParent(one)}>Latest parent</Act> : may('OPERATE') && <Act run={() => redriveGroup(one)}>Redrive</Act>), n: true },
                 ]}
               />
             ) : (
               <Empty title="No dead jobs">A job becomes dead when it runs out of attempts or its handler reports a permanent failure.</Empty>
             )}
+            {groups.some((one) => one.children) && <div class="foot"><small><b>Children:</b> {CHILDREN}</small></div>}
             {number(moreGroups) > 0 && <div class="foot">{counted(moreGroups, 'more group')} with {counted(moreJobs, 'job')}</div>}
           </Card>
         )}

@@ -7,14 +7,17 @@ import { follow, may, read } from '../api';
 import { debugJob, isInDebugMode } from '../debug';
 import { outlook, reasons, type Sentence } from '../explain';
 import { ago, backoff, between, bytes, capital, clock, count, counted, early, ended, failure, far, millis, pairs, part, percent, plain, priority, revivable, span } from '../format';
+import { describeHook, hasEnqueuedHook } from '../hooks';
 import { decodedSize, decodeText, formatJson, isEncrypted } from '../json';
+import { isStartedBySignal, userLabels } from '../labels';
 import { changes, useLive } from '../live';
 import { Act, Bar, Card, Empty, type Fact, Facts, JobLink, Pill, Problem, State, Title, To, toneOf, WorkerLink } from '../parts';
 import type { CallError } from '../refusal';
 import { replayJobs } from '../replay';
 import { address, param, tenant } from '../route';
+import { hasContinued, hasRuns, runCount, runTitle } from '../runs';
 import { completeTimer, nextTimer, sendSignal } from '../step-actions';
-import { Steps } from '../steps';
+import { Steps, UnreadSignals } from '../steps';
 import type { Attempt, Explanation, Job, Payload, Progress, Unique } from '../types';
 
 /** Longest text that is shown unasked. */
@@ -80,8 +83,9 @@ const origin = (job: Job): ComponentChildren => {
   if (replayOf && job.origin === 'JOB_ORIGIN_REPLAY') return <>Replay of <JobLink id={replayOf} />.</>;
   if (job.origin === 'JOB_ORIGIN_ALERT') return <>As the notification of <To page="alerts">an alert rule</To></>;
   if (job.redrivenFrom) return <>Redrive of <JobLink id={job.redrivenFrom} />.</>;
-  if (job.cancelledParent) return <>Enqueued because <JobLink id={job.cancelledParent} /> was cancelled.</>;
+  if (job.cancelledParent) return <>As a hook of <JobLink id={job.cancelledParent} />, which did not succeed.</>;
   if (job.parent && job.parentStep) return <>By the step {job.parentStep} of <JobLink id={job.parent} /></>;
+  if (job.parent && isStartedBySignal(job)) return <>As the successor of <JobLink id={job.parent} />, with its unread signals</>;
   if (job.parent) return <>By the handler of <JobLink id={job.parent} /></>;
   if (job.origin === 'JOB_ORIGIN_CALLBACK') return <>As the callback of <To page="batch" query={{ id: job.metadata?.['muster-batch'] }}>a batch</To></>;
   if (job.origin === 'JOB_ORIGIN_EVENT') return <>By the rule <To page="events">{job.metadata?.['muster-rule']}</To>, for the event {job.metadata?.['muster-event']}</>;
@@ -107,8 +111,8 @@ const ENDS: Record<string, [string, string]> = {
 export const outcome = ({ end, suspended }: Attempt): [string, string] =>
   suspended ? ['calm', 'Suspended to wait for steps'] : (ENDS[end ?? ''] ?? ['calm', 'Finished']);
 
-const attempt = (one: Attempt): Event => {
-  const [tone, how] = one.endedAt ? outcome(one) : ['run', 'Running'];
+const attempt = (one: Attempt, job: Job): Event => {
+  const [tone, how] = hasContinued(job, one) ? ['good', 'Continued with a new payload'] : one.endedAt ? outcome(one) : ['run', 'Running'];
   const error = failure(one.error);
   const took = between(one.startedAt, one.endedAt);
   return {
@@ -116,7 +120,7 @@ const attempt = (one: Attempt): Event => {
     log: one.log,
     stackTrace: one.error?.details,
     tone,
-    title: <>Attempt {one.number}{one.worker && <> on <WorkerLink name={one.worker} node={one.nodeId} /></>}{one.nodeId && `, node ${one.nodeId}`}{one.build && `, build ${one.build}`}</>,
+    title: <>{runTitle(job, one)}{one.worker && <> on <WorkerLink name={one.worker} node={one.nodeId} /></>}{one.nodeId && `, node ${one.nodeId}`}{one.build && `, build ${one.build}`}</>,
     more: <>{how}{took && ` after ${took}`}{error && <>: <code class="text">{error}</code></>}</>,
   };
 };
@@ -147,6 +151,8 @@ const end = (job: Job): Event => {
         {job.progress && job.state !== 'JOB_STATE_SUCCEEDED' && `Last reported progress: ${far(job.progress)}. `}
         {CANCELS[job.cancelOutcome ?? '']}
         {job.onCancel && job.state === 'JOB_STATE_CANCELLED' && <> The cancellation enqueued <JobLink id={job.onCancel} />.</>}
+        {hasEnqueuedHook(job) && <span class="line">Its failure hook is <JobLink id={job.onFailure ?? ''} />.</span>}
+        {job.successor && <> Its unread signals were passed to <JobLink id={job.successor} />.</>}
         {job.redrivenAs && <> Redriven as <JobLink id={job.redrivenAs} />.</>}
         {job.state === 'JOB_STATE_DEAD' && !job.redrivenAs && remedy(job)}
       </>
@@ -159,11 +165,11 @@ const story = (job: Job): Event[] => {
   const events: Event[] = [{ at: job.enqueuedAt, tone: 'good', title: 'Enqueued', more: origin(job) }];
   const [first, ...others] = job.attemptHistory ?? [];
   const error = failure(job.attemptError ?? job.error);
-  if (first) events.push(attempt(first));
+  if (first) events.push(attempt(first, job));
   // Of a job that ran before the upgrade from release 0.1 the last attempt is all that is known.
   else if (job.startedAt) events.push({ at: job.startedAt, tone: 'calm', title: `Attempt ${job.attempts ?? 1}`, more: error && <code class="text">{error}</code> });
-  if (job.attemptsLeftOut) events.push({ tone: 'calm', title: `${counted(job.attemptsLeftOut, 'attempt')} not shown`, more: job.suspensions ? 'Suspensions are omitted from anywhere below.' : undefined });
-  events.push(...others.map(attempt));
+  if (job.attemptsLeftOut) events.push({ tone: 'calm', title: `${counted(job.attemptsLeftOut, hasRuns(job) ? 'run' : 'attempt')} not shown`, more: job.suspensions ? 'Suspensions are omitted from anywhere below.' : undefined });
+  events.push(...others.map((one) => attempt(one, job)));
   if (job.cancelAsked && !ended(job.state)) {
     events.push({ tone: 'warn', title: 'Cancellation requested', more: job.cancelUntil && `If the handler does not stop, the job loses its lease ${ago(job.cancelUntil)}.` });
   }
@@ -297,10 +303,14 @@ const facts = (job: Job): Fact[] => [
   ['Tenant', job.tenant],
   ['Enqueued by', job.enqueuedBy],
   ['Parent job', job.parent && job.parentStep && <><JobLink id={job.parent} />, step {job.parentStep}</>],
+  ['Hook of', job.cancelledParent && <JobLink id={job.cancelledParent} />],
+  ['Successor', job.successor && <JobLink id={job.successor} />],
   ['Batch', job.batch && <To page="batch" query={{ id: job.batch }} class="id">{job.batch}</To>],
   ['Event', job.waitFor && [job.waitFor.name, job.waitFor.key].filter(Boolean).join(' with key ')],
   ['Priority', priority(job.priority)],
-  ['Attempts', `${count(job.attempts)} of ${count(job.maxAttempts)}`],
+  ['Generation', job.generation && `${count(job.generation)} (continued ${counted(job.generation, 'time')})`],
+  ['Runs', hasRuns(job) && count(runCount(job))],
+  ['Attempts', <>{count(job.attempts)} of {count(job.maxAttempts)}{hasRuns(job) && <> used <small class="line">Runs that suspend or continue the job use none</small></>}</>],
   ['Suspensions', job.suspensions && count(job.suspensions)],
   ['Worker crashes', job.crashes && `${count(job.crashes)} of ${count(job.maxCrashes)}`],
   ['Requeued without a result', job.returns && `${counted(job.returns, 'time')} in a row`],
@@ -321,11 +331,12 @@ const facts = (job: Job): Fact[] => [
       <span key={key} class="line"><To page="limit" query={{ level: 'key', name: key }}>{key}</To>{cost > 1 && `, ${counted(cost, 'token')}`}</span>
     )),
   ],
-  ['Required labels', pairs(job.requiredLabels)],
+  ['Required labels', userLabels(job)],
   ['Preferred labels', pairs(job.preferredLabels)],
   ['Child jobs', job.startedAt && <To page="jobs" query={{ parent: job.id }}>View jobs</To>],
   ['Replays', ended(job.state) && <To page="jobs" query={{ kind: job.kind, replayOf: job.id }}>View replays</To>],
   ['On cancellation', job.onCancel && job.state !== 'JOB_STATE_CANCELLED' && <>Enqueues <span class="id">{job.onCancel}</span></>],
+  ['On failure', describeHook(job)],
   ...Object.entries(job.metadata ?? {}).filter(([name]) => !name.startsWith('muster-')).map(metadata),
 ];
 
@@ -374,6 +385,7 @@ export const JobPage = () => {
       <div class="two">
         <div class="column">
           {live && <Now job={job} />}
+          <UnreadSignals job={job} />
           <Steps job={job} />
           <Card title="Timeline" note={`Enqueued ${ago(job.enqueuedAt)}`}>
             <Story events={story(job)} />

@@ -8,7 +8,7 @@ import { Day, Figures } from '../day';
 import { findDead } from '../dead';
 import { elsewhere } from '../elsewhere';
 import { lack, Why } from '../explain';
-import { ago, count, counted, failure, millis, number, percent, span } from '../format';
+import { ago, count, counted, failure, millis, number, percent, span, sum } from '../format';
 import { gather } from '../gather';
 import { faults } from '../health';
 import { deadTopic, mergeIncidents, topic, useIncidents } from '../incidents';
@@ -50,7 +50,7 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
   const others = useLive('elsewhere', elsewhere, { pause: 15_000 });
   const schedules = useLive('paused', () => readFresh<{ schedules?: Schedule[] }>('ScheduleService/ListSchedules', { pageSize: 1000 }), { pause: 15_000 });
   const incidents = useIncidents(schedules.value?.schedules);
-  const died = dead.value?.groups ?? [];
+  const died = dead.value?.groups.filter((group) => !group.children) ?? [];
   const lost = stuck.value?.groups ?? [];
   const deadTopics = died.slice(0, most).map(deadTopic);
   const lostTopics = lost.slice(0, most).map(({ kind }) => topic('unserved', tenant.value, kind));
@@ -136,7 +136,7 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
       {total > 0 && error && <p class="aside warn" role="alert">This list may be incomplete: {error.message}</p>}
       {total === 0 && (
         known
-          ? <Empty title="No problems found">No alerts are firing, no jobs are failing, expiring or dead, every job has a matching worker, nothing is paused, and all nodes are healthy.</Empty>
+          ? <Empty title="No problems found">No alerts are firing, no jobs are failing, expiring or dead (other than children whose parents received the failure), no signals were left unread, every job has a matching worker, nothing is paused, and all nodes are healthy.</Empty>
           : <div class="state loading"><p>{error ? error.message : 'Checking…'}</p></div>
       )}
     </Card>
@@ -146,9 +146,9 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
 /** Jobs that wait for less than this need no reason. */
 const PATIENCE = 5000;
 
-const Shares = ({ all, tenants }: { all: Share[]; tenants: number }) => {
+const Shares = ({ all, tenants, blocked }: { all: Share[]; tenants: number; blocked: number }) => {
   const shown = all.slice(0, 5);
-  if (!all.length) return <Empty title="No activity">No jobs are running or waiting.</Empty>;
+  if (!all.length) return <Empty title="No activity">No jobs are running or ready to start.{blocked > 0 && ` ${counted(blocked, 'job')} ${blocked === 1 ? 'is' : 'are'} suspended or blocked.`}</Empty>;
   return (
     <>
       <Table
@@ -210,7 +210,7 @@ const Whole = () => {
       <div class="two level">
         <Day all={all} />
         <Card title="Worker share" note="The marker shows the target">
-          <Shown live={tenants}>{({ shares, sums }) => <Shares all={shares} tenants={number(sums.tenants)} />}</Shown>
+          <Shown live={tenants}>{({ shares, sums, tenants: listed }) => <Shares blocked={sum(listed, (one) => one.blocked)} all={shares} tenants={number(sums.tenants)} />}</Shown>
         </Card>
         <Card title={several ? `Queues in tenant ${tenant.value}` : 'Queues'} note={busiest.length > 8 ? <To page="queues">View all {count(busiest.length)}</To> : ''}>
           <Shown live={queues}>
