@@ -5,7 +5,7 @@ import { readFile } from 'node:fs/promises';
 import { after, before, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Locator, Page } from 'playwright-core';
-import type { Job, JobPage, ListAlertsResponse, ListRolloutsResponse, Schedule } from '../src/types';
+import type { Job, JobPage, ListAlertsResponse, ListRolloutsResponse, NewStep, Schedule } from '../src/types';
 import { barriers, launch, open, visit } from './chromium';
 import { start } from './cluster';
 
@@ -30,6 +30,11 @@ before(async () => {
   ({ secret } = await cluster.call<{ secret: string }>('KeyService/CreateKey', { name: 'night-shift', grants: [{ tenant: '*', role: 'ROLE_CLUSTER_ADMIN' }] }));
 });
 
+interface Lease {
+  jobId: string;
+  fence: string;
+}
+
 /** A browser tab, logged in as `night-shift`, and an API client for the same tenant. */
 class Session {
   constructor(readonly page: Page, readonly tenant: string) {}
@@ -50,6 +55,27 @@ class Session {
   async work(kind: string, outcome: object = { succeeded: {} }, build = 'v1'): Promise<void> {
     const { jobs } = await this.call<{ jobs: [{ id: string; fence: string }] }>('WorkerService/FetchJobs', { kinds: [{ kind }], labels: { 'muster.build': build } });
     await this.call('WorkerService/ReportAttempt', { report: { jobId: jobs[0].id, fence: jobs[0].fence, ...outcome } });
+  }
+
+  /** Leases the next job of a kind. */
+  async lease(kind: string): Promise<Lease> {
+    const { jobs } = await this.call<{ jobs: [{ id: string; fence: string }] }>('WorkerService/FetchJobs', { kinds: [{ kind }], reportsSignals: true, wait: '20s' });
+    return { jobId: jobs[0].id, fence: jobs[0].fence };
+  }
+
+  async report(lease: Lease, outcome: object): Promise<void> {
+    await this.call('WorkerService/ReportAttempt', { report: { ...lease, ...outcome } });
+  }
+
+  /** Stores the outcome of a function step. */
+  async keep(lease: Lease, name: string, options: object = {}): Promise<void> {
+    await this.call('WorkerService/KeepStep', { ...lease, step: { name, result: 'error' in options ? undefined : btoa(`result of ${name}`) }, ...options });
+  }
+
+  /** Opens a wait, and suspends the job until it has completed. */
+  async suspend(lease: Lease, step: NewStep, options: object = {}): Promise<void> {
+    await this.call('WorkerService/OpenSteps', { ...lease, steps: [step] });
+    await this.report(lease, { suspended: { steps: [{ name: step.name }], ...options } });
   }
 
   visit(path: string): Promise<void> {
@@ -349,4 +375,117 @@ scenario('usage is priced, and names in its CSV file are not formulas', '-usage'
   const [header, row] = (await readFile(await download.path(), 'utf8')).split('\r\n');
   assert.match(header ?? '', /^"tenant","kind","jobs","attempts","slot_seconds",/);
   assert.match(row ?? '', /^"'-usage","'-2-3",2,1,.*,3,1\.500000123457,[\d.]*,"EUR"$/);
+});
+
+scenario('the runs, steps, tries and children of a durable function share a time axis', 'durable', async (s) => {
+  const id = await s.enqueue({ kind: 'order', maxAttempts: 3 });
+  await s.visit('kind?name=order');
+  await (await s.see('.card', 'Job defaults')).getByRole('button', { name: 'Edit' }).click();
+  await s.page.getByLabel('Retain step results').selectOption('yes');
+  await s.submit('Save');
+  await s.see('dd', 'Retained after success');
+  await s.report(await s.lease('order'), { continued: {} });
+  let lease = await s.lease('order');
+  const firstTry = `charge~1~${id.slice(-8)}`;
+  await s.keep(lease, 'reserve', { duration: '0.020s' });
+  await s.keep(lease, firstTry, { duration: '0.005s', retried: true, error: { message: MARKUP } });
+  await s.suspend(lease, { name: `${firstTry}~wait`, timer: { delay: '3600s' } }, { linger: '2s', recheckAfter: '600s', busy: MARKUP });
+  await s.page.locator('nav').getByRole('link', { name: 'Overview' }).click();
+  await s.see('.figure', '1 suspended or blocked');
+  await s.search(id);
+  await s.see('.why', 'charge: Try 2, due in', 'runs again in', 'lingers for 2 s', MARKUP);
+  await s.see('.steps li', 'charge', 'retrying', 'next try in');
+  await s.click('Run now');
+  await s.submit('Complete timer');
+  lease = await s.lease('order');
+  await s.keep(lease, 'charge', { duration: '0.007s' });
+  await s.suspend(lease, { name: 'ship', child: { job: { kind: 'ship' } } });
+  await s.work('ship');
+  await s.work('order');
+
+  await s.see('.card', 'Results are retained', 'result of reserve', 'took 20 ms');
+  assert.deepEqual(await s.page.locator('.steps b').allInnerTexts(), ['reserve', 'charge', 'ship']);
+  await s.page.getByText('1 failed try').press('Enter');
+  await s.see('.steps details', 'Try 1, took 5 ms, then waited', MARKUP);
+  const starts = await s.page.locator('.steps li line:last-child').evaluateAll((bars) => bars.map((bar) => bar.getBoundingClientRect().left));
+  assert.deepEqual([new Set(starts).size, starts], [3, starts.toSorted((a, b) => a - b)]);
+  assert.equal(await s.page.locator('.runs line.run').count(), 3);
+  await s.see('.story li', 'Run 1', 'Continued');
+  await s.see('.story li', 'Run 4', 'Succeeded');
+  await s.see('dl > div', 'Generation', 'continued 1 time');
+  assert.deepEqual(await barriers(s.page), []);
+});
+
+scenario('a redrive after a failure hook starts from a step or keeps the steps', 'hooks', async (s) => {
+  const addDeadJob = async (): Promise<string> => {
+    const id = await s.enqueue({ kind: 'book', maxAttempts: 1, onFailure: { kind: 'refund' } });
+    const lease = await s.lease('book');
+    for (const name of ['hold', `pay  ${MARKUP}`]) await s.keep(lease, name);
+    await s.report(lease, failed('sold out'));
+    return id;
+  };
+  const stepsOfRedrive = async (original: string): Promise<number | undefined> => {
+    const id = (await s.jobs({ kind: 'book' })).find((job) => job.redrivenFrom === original)?.id;
+    return id ? (await s.call<{ job: Job }>('JobService/GetJob', { id })).job.timeline?.length : undefined;
+  };
+  const [restarted, kept, ...others] = [await addDeadJob(), await addDeadJob(), await addDeadJob(), await addDeadJob()] as const;
+  await s.visit(`job?id=${restarted}`);
+  await (await s.see('dl > div', 'On failure')).getByRole('link', { name: 'refund' }).click();
+  await (await s.see('.story li', 'As a hook of')).getByRole('link', { name: restarted }).click();
+  for (const [id, index, steps] of [[restarted, 1, 1], [kept, 2, 2]] as const) {
+    await s.search(id);
+    await s.see('h1', id);
+    await s.click('Redrive');
+    await s.page.getByRole('dialog').getByLabel('Steps').selectOption({ index });
+    await s.submit('Redrive job');
+    await s.see('.story li', `Redrive of ${id}`);
+    assert.equal(await stepsOfRedrive(id), steps);
+  }
+  await s.page.locator('nav').getByRole('link', { name: 'Dead jobs' }).click();
+  await (await s.see('tr', 'book', 'sold out')).getByRole('button', { name: 'Redrive' }).click();
+  await s.page.getByLabel('failure hook').selectOption('Redrive them and keep their steps');
+  await s.submit('Start redrive');
+  for (const id of others) await until(async () => (await stepsOfRedrive(id)) === 2);
+});
+
+scenario('unread signals need attention, and dead children whose parents received the failure do not', 'mailbox', async (s) => {
+  const parent = await s.enqueue({ kind: 'trip' });
+  await s.suspend(await s.lease('trip'), { name: 'hotel', child: { job: { kind: 'hotel', maxAttempts: 1 } } });
+  await s.work('hotel', failed('no rooms'));
+  await s.call('JobService/SignalJob', { id: parent, name: 'upgrade', payload: { json: MARKUP } });
+  await s.work('trip');
+  const signal = { job: { kind: 'cart', unique: { key: 'cart/1' } }, name: 'add' };
+  const { jobId: cart } = await s.call<{ jobId: string }>('JobService/SignalWithStart', signal);
+  const lease = await s.lease('cart');
+  await s.call('WorkerService/OpenSteps', { ...lease, steps: [{ name: 'add', signal: { number: 1 } }] });
+  await s.call('JobService/SignalWithStart', signal);
+  await s.report(lease, { succeeded: { readSignals: { signals: [{ name: 'add', signalNumber: 1 }] } } });
+
+  // The filter is removed from the request, because a node of release 0.4 ignores it.
+  await s.page.route('**/ListJobs', (route) => route.continue({ postData: { ...route.request().postDataJSON(), unreadSignals: undefined } }));
+  await s.visit('');
+  const entry = await s.see('.attention li', '1 job of kind trip finished with 1 unread signal');
+  const more = s.page.getByRole('button', { name: 'Show more' });
+  if (await more.count()) await more.click();
+  assert.deepEqual(await s.page.locator('.attention li', { hasText: /hotel|kind cart finished/ }).allInnerTexts(), []);
+  await entry.getByRole('link', { name: 'View job' }).click();
+  await s.see('.signals li', 'upgrade', 'onerror');
+  await s.page.locator('nav').getByRole('link', { name: 'Dead jobs' }).click();
+  assert.deepEqual(await (await s.see('tr', 'hotel', 'children')).getByRole('button').allInnerTexts(), ['Latest parent']);
+  await s.click('Latest parent');
+  await s.see('h1', parent);
+
+  await s.search(cart);
+  await s.page.getByRole('link', { name: 'Passed to the successor' }).click();
+  await s.see('.story li', `As the successor of ${cart}`);
+  assert.doesNotMatch(await s.page.locator('main').innerText(), /reports-signals/);
+});
+
+scenario('a wait for a rollout, rechecks and missing support for signals are explained', 'reasons', async (s) => {
+  const id = await s.enqueue({ kind: 'entity' });
+  const job = { id, kind: 'entity', requiredLabels: { 'muster.reports-signals': 'true' } };
+  const reasons = [{ rollout: { build: MARKUP } }, { steps: { pending: 1, remaining: 1, rechecks: 3 } }, { noWorker: {} }];
+  await s.page.route('**/ExplainJob', (route) => route.fulfill({ json: { job, reasons, workers: { open: 1, tenant: 1, queue: 1, kind: 1, version: 1 } } }));
+  await s.visit(`job?id=${id}`);
+  await s.see('.why', `rollout of build ${MARKUP} to be promoted`, '3 rechecks in a row', 'supports jobs that are started by a signal');
 });
