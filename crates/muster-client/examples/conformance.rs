@@ -234,6 +234,7 @@ async fn set_all_options(client: Client) -> Result<(), Box<dyn Error>> {
         .slots(2)
         .ordered("account", OrderingPolicy::Strict)
         .on_cancel(&Noop {}, Enqueue::new())?
+        .on_failure(&Noop {}, Enqueue::new())?
         .batch(JobId::new())
         .wait_for(event);
     let unique = Enqueue::new().unique("document");

@@ -61,6 +61,8 @@ struct Shared {
     deadline: Duration,
     producers: Mutex<Producers>,
     interceptor: Option<Arc<dyn Interceptor>>,
+    /// The time until which the cluster is known not to ignore `on_failure` jobs.
+    hooks_checked_until: Arc<Mutex<Option<Instant>>>,
 }
 
 impl std::fmt::Debug for Client {
@@ -97,6 +99,7 @@ impl Client {
                 deadline: self.shared.deadline,
                 producers: Mutex::default(),
                 interceptor: self.shared.interceptor.clone(),
+                hooks_checked_until: Arc::clone(&self.shared.hooks_checked_until),
             }),
         })
     }
@@ -125,6 +128,10 @@ impl Client {
 
     pub(crate) fn interceptor(&self) -> Option<&dyn Interceptor> {
         self.shared.interceptor.as_deref()
+    }
+
+    pub(crate) fn hooks_checked_until(&self) -> &Mutex<Option<Instant>> {
+        &self.shared.hooks_checked_until
     }
 
     /// Returns the producer that batches enqueues for the current runtime.
@@ -364,6 +371,7 @@ impl ClientBuilder {
             deadline: self.deadline.unwrap_or(DEFAULT_DEADLINE),
             producers: Mutex::default(),
             interceptor,
+            hooks_checked_until: Arc::default(),
         };
         Ok(Client {
             shared: Arc::new(shared),

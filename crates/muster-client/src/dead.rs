@@ -36,6 +36,8 @@ pub struct DeadGroup {
     pub last_job: String,
     /// The error message with the parts that vary between jobs removed.
     pub common_message: String,
+    /// True if the jobs are children whose failures were passed to their parents. Bulk redrives skip them.
+    pub children: bool,
 }
 
 /// A tenant's dead jobs, grouped by kind and error.
@@ -91,6 +93,7 @@ impl Client {
             failure: JobFailure::from(job.error.unwrap_or_default()),
             last_job: group.last_job_id,
             common_message: group.common_message,
+            children: group.children,
         }
     }
 }
@@ -167,6 +170,16 @@ impl Client {
     /// Starts a bulk redrive and returns its ID. The redrive runs in the cluster and continues if this client
     /// disconnects.
     pub async fn start_redrive(&self, redrive: &NewRedrive) -> Result<String> {
+        self.send_bulk_redrive(redrive, false).await
+    }
+
+    /// Like [`Self::start_redrive`], but also redrives the jobs with steps whose `on_failure` job has been enqueued. See
+    /// [`Self::redrive_keeping_steps`].
+    pub async fn start_redrive_keeping_steps(&self, redrive: &NewRedrive) -> Result<String> {
+        self.send_bulk_redrive(redrive, true).await
+    }
+
+    async fn send_bulk_redrive(&self, redrive: &NewRedrive, keep_steps: bool) -> Result<String> {
         let payload = redrive.payload.clone().map(|(data, content_type)| v1::Payload {
             data,
             content_type,
@@ -190,7 +203,7 @@ impl Client {
             limit: redrive.limit,
             payload: job.payload,
             merge_json: text("merge_json", redrive.merge_json.clone())?,
-            keep_steps: false,
+            keep_steps,
         };
         let response = self.change(rpc!(DeadJobServiceClient::start_redrive), message).await?;
         Ok(response.id)

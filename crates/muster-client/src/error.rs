@@ -108,6 +108,14 @@ pub struct Reason {
 }
 
 impl Reason {
+    /// Returns true if the node's release or the cluster's feature level is too old for the request. The latter has no
+    /// reason of its own, but its message names the command that raises the level.
+    #[cfg(feature = "worker")]
+    pub(crate) fn is_unsupported(&self) -> bool {
+        self.code == Code::Unimplemented
+            || (self.code == Code::InvalidArgument && self.message.contains("muster cluster upgrade"))
+    }
+
     /// Returns true for authentication and permission errors, which every node would report in the same way.
     pub(crate) fn is_auth_error(&self) -> bool {
         matches!(self.code, Code::Unauthenticated | Code::PermissionDenied)
@@ -309,7 +317,17 @@ pub(crate) fn local(code: Code, reason: &str, message: impl Into<String>) -> Rea
 
 /// Returns the error for a call that the cluster is too old to perform. `features` is a plural noun, such as `signals`.
 pub(crate) fn needs_upgrade(features: &str) -> Error {
-    let message = format!("{features} require release 0.4; install it on all nodes and run `muster cluster upgrade`");
+    needs_release(features, "0.4")
+}
+
+/// Like [`needs_upgrade`], but for the features of level 6.
+pub(crate) fn needs_level_6(features: &str) -> Error {
+    needs_release(features, "0.5")
+}
+
+fn needs_release(features: &str, release: &str) -> Error {
+    let message =
+        format!("{features} require release {release}; install it on all nodes and run `muster cluster upgrade`");
     Error::NotDone(Box::new(local(Code::Unimplemented, "CALL_UNSUPPORTED", message)))
 }
 

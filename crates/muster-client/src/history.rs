@@ -13,7 +13,7 @@ use crate::Code;
 use crate::client::Client;
 use crate::connection::rpc::rpc;
 use crate::duration;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, needs_level_6};
 use crate::jobs::ListJobs;
 use crate::jobs::fields::text;
 use crate::jobs::id::{JobId, id_text};
@@ -137,6 +137,9 @@ pub struct JobSearch {
     pub not_redriven: bool,
     /// Selects only jobs that have been running for much longer than others of their kind.
     pub suspected_stuck: bool,
+    /// Selects only jobs that have finished with unread signals, and have not passed them on to a successor or a redrive.
+    /// Requires a cluster of release 0.5 or later.
+    pub unread_signals: bool,
     /// Selects jobs in this batch or in its nested batches.
     pub batch: Option<JobId>,
     /// Selects jobs that were created by this job.
@@ -182,8 +185,16 @@ impl JobSearch {
             not_redriven: self.not_redriven,
             suspected_stuck: self.suspected_stuck,
             include_data: false,
-            unread_signals: false,
+            unread_signals: self.unread_signals,
         })
+    }
+
+    /// Fails if `jobs` come from a node of release 0.4, which ignores the filter for unread signals.
+    pub(crate) fn check_applied(&self, jobs: &[v1::Job]) -> Result<()> {
+        if self.unread_signals && jobs.iter().any(|job| job.unread_signals == 0) {
+            return Err(needs_level_6("searches for unread signals"));
+        }
+        Ok(())
     }
 
     /// Converts the query to a filter for live jobs, rejecting conditions that such a filter cannot express.
@@ -193,6 +204,7 @@ impl JobSearch {
         reject_if_set("group", self.group.is_some())?;
         reject_if_set("not_redriven", self.not_redriven)?;
         reject_if_set("suspected_stuck", self.suspected_stuck)?;
+        reject_if_set("unread_signals", self.unread_signals)?;
         Ok(v1::JobFilter {
             queue: text("queue", self.queue.clone())?,
             kind: text("kind", self.kind.clone())?,
@@ -207,6 +219,7 @@ impl JobSearch {
 
     pub(crate) fn ended(&self) -> Result<v1::EndedJobs> {
         reject_if_set("suspected_stuck", self.suspected_stuck)?;
+        reject_if_set("unread_signals", self.unread_signals)?;
         Ok(v1::EndedJobs {
             queue: text("queue", self.queue.clone())?,
             kind: text("kind", self.kind.clone())?,
@@ -256,6 +269,7 @@ impl Client {
         let response: v1::ListJobsResponse = self
             .read(consistency, rpc!(JobServiceClient::list_jobs), request)
             .await?;
+        search.check_applied(&response.jobs)?;
         // A node of release 0.4 ignores `include_data` and leaves `data_included` empty.
         let included = response.data_included.into_iter().chain(std::iter::repeat(false));
         let jobs: Vec<Option<JobInfo>> = futures_util::stream::iter(response.jobs.into_iter().zip(included))

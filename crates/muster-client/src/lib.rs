@@ -115,6 +115,7 @@ pub use crate::jobs::operate::{ChangedJobs, JobEvent, RefusedJob};
 pub use crate::jobs::options::{Enqueue, OrderingPolicy};
 pub use crate::jobs::origin::Origin;
 pub use crate::jobs::priority::{PriorityChange, PriorityOrder};
+pub use crate::jobs::signal_with_start::SignalledJob;
 pub use crate::jobs::signals::{Signal, Signalled};
 pub use crate::jobs::stale_reads::{Stale, StaleReads};
 pub use crate::jobs::states::{JobState, Priority};
@@ -149,8 +150,8 @@ pub use tenants::{NewTenant, Quota, TenantChange, TenantDetails, TenantInfo, Ten
 pub use tonic::Code;
 #[cfg(feature = "worker")]
 pub use worker::{
-    AnyStep, ChildFailed, ChildJob, Context, FetchJobs, FetchedJob, GroupedJob, JobError, RawPayload, Run, StepFailed,
-    StepHandle, StopReason, Worker, WorkerBuilder, WorkerStats, shutdown_signal,
+    AnyStep, ChildFailed, ChildJob, Context, FailedJob, FetchJobs, FetchedJob, GroupedJob, JobError, RawPayload, Run,
+    StepFailed, StepHandle, StepOptions, StopReason, Worker, WorkerBuilder, WorkerStats, shutdown_signal,
 };
 #[cfg(feature = "log-layer")]
 pub use worker::{JobLogFilter, LogLayer};

@@ -51,7 +51,7 @@ pub(crate) fn send<'a>(specs: impl IntoIterator<Item = &'a mut v1::JobSpec>) -> 
         let context = start("send", &queue, SpanKind::Producer, attributes, &Context::current());
         for job in jobs {
             inject(context.span().span_context(), &mut job.metadata);
-            if let Some(next) = &mut job.on_cancel {
+            for next in job.on_cancel.iter_mut().chain(&mut job.on_failure) {
                 inject(context.span().span_context(), &mut next.metadata);
             }
         }

@@ -70,7 +70,7 @@ impl Codec {
         self.0.is_some()
     }
 
-    /// Encrypts the payloads of a job and of the cleanup job that runs if it is cancelled. `tenant` applies if the job
+    /// Encrypts the payloads of a job and of its `on_cancel` and `on_failure` jobs. `tenant` applies if the job
     /// does not specify one.
     pub(crate) fn seal_job(&self, tenant: &str, job: &mut v1::JobSpec) -> Result<()> {
         let (Some(keyring), Some(payload)) = (&self.0, &mut job.payload) else {
@@ -100,14 +100,29 @@ impl Codec {
         payload.data = sealed.bytes.into();
         payload.content_type = format!("{}{}", marker::PAYLOAD, keyring.current());
         payload.digest = sealed.digest;
-        if let Some(next) = &mut job.on_cancel {
-            // The cleanup job has no ID yet, so it is encrypted with this job's ID and tenant.
+        for next in job.on_cancel.iter_mut().chain(&mut job.on_failure) {
+            // The hook has no ID yet, so it is encrypted with this job's ID and tenant.
             next.id.clone_from(&job.id);
             next.tenant.clone_from(&job.tenant);
             self.seal_job(tenant, next)?;
             next.id.clear();
         }
         Ok(())
+    }
+
+    /// Returns the HMAC-SHA-256 of `plain` under the key of the payloads' digests, if the client has a keyring.
+    #[cfg(feature = "worker")]
+    pub(crate) fn keyed_digest(&self, plain: &[u8]) -> Option<[u8; 32]> {
+        self.0.as_ref()?.digest(plain)
+    }
+
+    /// Decrypts the payload of an `on_cancel` or `on_failure` job, if the key is available.
+    pub(crate) fn open_hook(&self, tenant: &str, hook: &mut v1::JobSpec) {
+        if let Some(payload) = &mut hook.payload
+            && let Ok(plain) = self.open_payload(tenant, &hook.kind, payload.data.clone(), payload.content_type.clone())
+        {
+            (payload.data, payload.content_type) = plain;
+        }
     }
 
     /// Decrypts a payload, and returns the data and media type with which it was enqueued. An unencrypted payload is
@@ -215,11 +230,8 @@ impl Codec {
         {
             (payload.data, payload.content_type) = plain;
         }
-        if let Some(next) = &mut job.on_cancel_job
-            && let Some(payload) = &mut next.payload
-            && let Ok(plain) = self.open_payload(tenant, &next.kind, payload.data.clone(), payload.content_type.clone())
-        {
-            (payload.data, payload.content_type) = plain;
+        if let Some(hook) = &mut job.on_cancel_job {
+            self.open_hook(tenant, hook);
         }
         job.event = job.event.take().map(|event| Box::new(self.open_event(tenant, *event)));
         let binding = |what| Binding { what, tenant, kind };

@@ -146,6 +146,11 @@ impl Keyring {
         Some(Sealed { digest, bytes })
     }
 
+    #[cfg(feature = "worker")]
+    pub(crate) fn digest(&self, plain: &[u8]) -> Option<[u8; 32]> {
+        hmac::sign(&self.0.digest, plain).as_ref().first_chunk().copied()
+    }
+
     pub(crate) fn open(&self, binding: Binding<'_>, key: &str, sealed: &[u8]) -> Result<Vec<u8>, Encrypted> {
         let id = || key.to_owned();
         let key = self.0.by_id.get(key).ok_or_else(|| Encrypted::NoKey { key: id() })?;

@@ -20,6 +20,11 @@ impl Keyring {
         match self {}
     }
 
+    #[cfg(feature = "worker")]
+    pub(crate) fn digest(self, _: &[u8]) -> Option<[u8; 32]> {
+        match self {}
+    }
+
     pub(crate) fn open(self, _: Binding<'_>, _: &str, _: &[u8]) -> Result<Vec<u8>, Encrypted> {
         match self {}
     }

@@ -78,12 +78,35 @@ impl Backoff {
 
 /// A [`Backoff`] or a list of delays. `Backoff` is an exhaustive public enum, so a list variant cannot be added to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum RetryDelays {
+pub(crate) enum RetryDelays {
     Policy(Backoff),
     List(Vec<Duration>),
 }
 
 impl RetryDelays {
+    /// Returns the delay after this number of failures, which is at least 1. The delays must be at most 31 days.
+    #[cfg(feature = "worker")]
+    pub(crate) fn delay_after(&self, failures: u32) -> Duration {
+        match *self {
+            Self::List(ref delays) => delays
+                .get(failures as usize - 1)
+                .or(delays.last())
+                .copied()
+                .unwrap_or_default(),
+            Self::Policy(Backoff::Fixed(delay)) => delay,
+            Self::Policy(Backoff::Linear { base, cap }) => base.saturating_mul(failures).min(cap),
+            Self::Policy(Backoff::Exponential {
+                base,
+                cap,
+                jitter_percent,
+            }) => {
+                let jitter = f64::from(jitter_percent) / 100.0 * (2.0 * rand::random::<f64>() - 1.0);
+                let delay = base.saturating_mul(2_u32.saturating_pow(failures - 1)).min(cap);
+                delay.mul_f64(1.0 + jitter)
+            }
+        }
+    }
+
     pub(super) fn into_proto(self) -> Result<v1::Backoff> {
         match self {
             Self::Policy(backoff) => backoff.to_proto(),

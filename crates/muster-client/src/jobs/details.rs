@@ -14,7 +14,7 @@ use crate::error::Result;
 use crate::jobs::id::JobId;
 use crate::jobs::stale_reads::{Consistency, Stale, StaleReads, WithFreshness};
 use crate::jobs::steps::StepInfo;
-use crate::jobs::views::JobInfo;
+use crate::jobs::views::{JobInfo, NextJob};
 
 /// The metadata key whose value is `true` for a job in debug mode.
 pub(crate) const DEBUG: &str = "muster-debug";
@@ -45,6 +45,16 @@ pub struct JobDetails {
     pub suspensions: u32,
     /// If a step of the job [`JobInfo::parent`] started this job, the name of that step.
     pub parent_step: Option<String>,
+    /// Number of times that the handler has continued the job with a new payload.
+    pub generation: u32,
+    /// Number of signals that the job had not read when it finished. See [`StepInfo::unread`].
+    pub unread_signals: u32,
+    /// ID of the job that received this job's unread signals. See [`Client::signal_with_start`].
+    pub successor: Option<String>,
+    /// ID of the job that is enqueued if this job does not succeed.
+    pub on_failure: Option<String>,
+    /// Specification of the job that `on_failure` identifies.
+    pub on_failure_job: Option<Box<NextJob>>,
 }
 
 impl JobDetails {
@@ -86,6 +96,14 @@ impl Client {
         let enqueued_by = message
             .map(|job| job.enqueued_by.clone())
             .filter(|name| !name.is_empty());
+        let (generation, unread_signals) = message.map_or((0, 0), |job| (job.generation, job.unread_signals));
+        let successor = message.map(|job| job.successor.clone()).filter(|id| !id.is_empty());
+        let on_failure = message.map(|job| job.on_failure.clone()).filter(|id| !id.is_empty());
+        let on_failure_job = message.and_then(|job| {
+            let mut hook = job.on_failure_job.clone()?;
+            self.codec().open_hook(&job.tenant, &mut hook);
+            Some(Box::new(NextJob::from(hook)))
+        });
         let checkpoint = message.map(|job| job.checkpoint.clone()).unwrap_or_default();
         let backoff_list = match message.and_then(|job| job.backoff.as_ref()?.policy.as_ref()) {
             Some(v1::backoff::Policy::List(list)) => list
@@ -115,6 +133,11 @@ impl Client {
             timeline,
             suspensions,
             parent_step,
+            generation,
+            unread_signals,
+            successor,
+            on_failure,
+            on_failure_job,
         };
         Ok((details, response.freshness))
     }

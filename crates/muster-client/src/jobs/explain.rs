@@ -142,6 +142,12 @@ pub enum WaitReason {
     Memory,
     /// The tenant's jobs that have already started need the rest of its share of `backlog_limit`.
     Backlog,
+    /// The job has stored steps on the new build of a rollout, and has one attempt left. It waits until the rollout is
+    /// promoted or rolled back.
+    Rollout {
+        /// The new build.
+        build: String,
+    },
     /// A reason that this version of the client does not recognise.
     Unknown,
 }
@@ -156,6 +162,14 @@ pub struct StepsWait {
     pub pending: u32,
     /// Up to the first 20 of the pending steps.
     pub first: Vec<StepInfo>,
+    /// Time at which the job runs again even if no step completes. `None` if the suspension is final.
+    pub recheck_at: Option<SystemTime>,
+    /// Number of consecutive rechecks in which the handler has not called a new step.
+    pub rechecks: u32,
+    /// How long a run keeps its slot without step activity. `None` if it suspends the job immediately.
+    pub linger: Option<Duration>,
+    /// The work outside steps that the handler was still doing when it was suspended.
+    pub busy: Option<String>,
 }
 
 /// Details of a job's wait for its unique key.
@@ -336,7 +350,7 @@ pub struct WorkerMatch {
 impl WaitReason {
     fn from_proto(reason: v1::WaitReason) -> Self {
         match reason.reason {
-            None | Some(Why::Rollout(_)) => Self::Unknown,
+            None => Self::Unknown,
             Some(Why::NotDue(wait)) => Self::NotDue {
                 at: time(wait.at),
                 backoff: wait.backoff,
@@ -358,6 +372,7 @@ impl WaitReason {
             Some(Why::NoSlot(_)) => Self::NoSlot,
             Some(Why::Memory(_)) => Self::Memory,
             Some(Why::Backlog(_)) => Self::Backlog,
+            Some(Why::Rollout(wait)) => Self::Rollout { build: wait.build },
             Some(Why::UniqueKey(wait)) => Self::UniqueKey(UniqueKeyWait {
                 holder_state: (wait.holder_state != 0).then(|| JobState::from_proto(wait.holder_state)),
                 until: time(wait.until),
@@ -372,6 +387,10 @@ impl WaitReason {
                 remaining: wait.remaining,
                 pending: wait.pending,
                 first: wait.first.into_iter().map(StepInfo::from).collect(),
+                recheck_at: time(wait.recheck_at),
+                rechecks: wait.rechecks,
+                linger: wait.linger.and_then(|linger| linger.try_into().ok()),
+                busy: non_empty(wait.busy),
             }),
             Some(Why::Parents(wait)) => Self::Parents {
                 count: wait.count,

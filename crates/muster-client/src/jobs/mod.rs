@@ -7,6 +7,7 @@ pub(crate) mod definition;
 pub(crate) mod details;
 pub(crate) mod explain;
 pub(crate) mod fields;
+pub(crate) mod hooks;
 pub(crate) mod id;
 pub(crate) mod new_job;
 pub(crate) mod operate;
@@ -14,6 +15,7 @@ pub(crate) mod options;
 pub(crate) mod origin;
 pub(crate) mod priority;
 mod redrive;
+pub(crate) mod signal_with_start;
 pub(crate) mod signals;
 pub(crate) mod stale_reads;
 pub(crate) mod states;
@@ -36,6 +38,7 @@ use crate::duration::after;
 use crate::error::{Attempt, Error, Result, final_error, local};
 use crate::history::JobSearch;
 use crate::jobs::definition::{Job, RawJob, decode_output};
+use crate::jobs::hooks::{failure_hooks_unsupported, has_failure_hook};
 use crate::jobs::id::JobId;
 use crate::jobs::options::Enqueue;
 use crate::jobs::stale_reads::{Consistency, WithFreshness};
@@ -207,6 +210,7 @@ impl Client {
     }
 
     async fn submit(&self, id: JobId, mut spec: v1::JobSpec, deadline: Instant) -> Result<Enqueued> {
+        self.check_failure_hooks(spec.on_failure.is_some()).await?;
         let sending = spans::send([&mut spec]);
         let entry = self.entry(id, spec)?;
         let result = match self.interceptor() {
@@ -256,6 +260,8 @@ impl Client {
             owners.push(self.tenant_client(&spec)?);
             specs.push((id, spec));
         }
+        let has_hook = has_failure_hook(specs.iter().map(|(_, spec)| spec));
+        self.check_failure_hooks(has_hook).await?;
         let sending = spans::send(specs.iter_mut().map(|(_, spec)| spec));
         let entries = specs
             .into_iter()
@@ -276,6 +282,19 @@ impl Client {
     pub async fn enqueue_many_raw(&self, jobs: impl IntoIterator<Item = (RawJob, Enqueue)>) -> Vec<Result<Enqueued>> {
         let mut entries = Vec::new();
         let mut specs: Vec<_> = jobs.into_iter().map(|(job, options)| options.raw(job)).collect();
+        let has_hook = has_failure_hook(specs.iter().flatten().map(|(_, spec)| spec));
+        if let Err(error) = self.check_failure_hooks(has_hook).await {
+            let rejection = || {
+                error.reason().map_or_else(failure_hooks_unsupported, |reason| {
+                    Error::NotDone(Box::new(reason.clone()))
+                })
+            };
+            for spec in &mut specs {
+                if spec.as_ref().is_ok_and(|(_, spec)| spec.on_failure.is_some()) {
+                    *spec = Err(rejection());
+                }
+            }
+        }
         let sending = spans::send(specs.iter_mut().flatten().map(|(_, spec)| spec));
         let invalid: Vec<Option<Error>> = specs
             .into_iter()
@@ -301,6 +320,7 @@ impl Client {
     pub async fn enqueue_all(&self, jobs: impl IntoIterator<Item = (RawJob, Enqueue)>) -> Result<Vec<Enqueued>> {
         let jobs = jobs.into_iter().map(|(job, options)| options.raw(job));
         let (ids, mut specs): (Vec<_>, Vec<_>) = jobs.collect::<Result<Vec<_>>>()?.into_iter().unzip();
+        self.check_failure_hooks(has_failure_hook(&specs)).await?;
         let sending = spans::send(&mut specs);
         for spec in &mut specs {
             self.codec().seal_job(self.tenant(), spec)?;
@@ -399,6 +419,7 @@ impl Client {
         let response = self
             .read(consistency, rpc!(JobServiceClient::list_jobs), request)
             .await?;
+        search.check_applied(&response.jobs)?;
         let page = JobPage {
             jobs: response.jobs.into_iter().map(|job| self.job_info(job)).collect(),
             next: (!response.next_page_token.is_empty()).then_some(response.next_page_token),

@@ -11,6 +11,7 @@ use crate::duration::{duration_to_proto, optional};
 use crate::error::{Error, Result};
 use crate::events::WaitFor;
 use crate::jobs::details::DEBUG;
+use crate::jobs::hooks::Hook;
 use crate::jobs::id::{JobId, id_text};
 use crate::jobs::states::Priority;
 use crate::jobs::unique::{OnConflict, UniqueOptions, UniqueUntil};
@@ -80,7 +81,8 @@ pub struct Enqueue {
     ordering: Option<(String, OrderingPolicy)>,
     unique: UniqueOptions,
     deadline: Option<Duration>,
-    on_cancel: Option<Box<(RawJob, Enqueue)>>,
+    on_cancel: Option<Box<Hook>>,
+    on_failure: Option<Box<Hook>>,
     heartbeat_timeout: Option<Duration>,
     job_deadline: Option<Duration>,
     batch: Option<JobId>,
@@ -300,21 +302,36 @@ impl Enqueue {
     ///
     /// Use it to release resources that this job acquired. The cleanup job belongs to the same tenant, and cannot have
     /// an ID, an idempotency key, a `run_at` time or a cleanup job of its own.
-    pub fn on_cancel<J: Job>(self, job: &J, options: Enqueue) -> Result<Self> {
-        let (payload, kind) = (json_of(job)?, J::KIND.to_owned());
-        let options = options.with_defaults_of::<J>();
-        let job = RawJob {
-            kind,
-            schema_version: J::VERSION,
-            payload,
-            content_type: JSON.to_owned(),
-        };
-        Ok(self.on_cancel_raw(job, options))
+    pub fn on_cancel<J: Job>(mut self, job: &J, options: Enqueue) -> Result<Self> {
+        self.on_cancel = Some(Hook::typed(job, options)?);
+        Ok(self)
     }
 
     /// Like [`Self::on_cancel`], but for a job without a Rust type.
     pub fn on_cancel_raw(mut self, job: RawJob, options: Enqueue) -> Self {
-        self.on_cancel = Some(Box::new((job, options)));
+        self.on_cancel = Some(Hook::raw(job, options));
+        self
+    }
+
+    /// Sets a job that is enqueued when this job finishes as dead or expired, or as cancelled unless [`Self::on_cancel`]
+    /// is set.
+    ///
+    /// Its handler reads this job's error and steps with [`Context::failed_job`](crate::Context::failed_job). It has the
+    /// same restrictions as a cleanup job. Requires a cluster of release 0.5 or later.
+    pub fn on_failure<J: Job>(mut self, job: &J, options: Enqueue) -> Result<Self> {
+        self.on_failure = Some(Hook::typed(job, options)?);
+        Ok(self)
+    }
+
+    /// Like [`Self::on_failure`], but for a job without a Rust type.
+    pub fn on_failure_raw(mut self, job: RawJob, options: Enqueue) -> Self {
+        self.on_failure = Some(Hook::raw(job, options));
+        self
+    }
+
+    /// Like [`Self::on_failure`], but the job of type `H` receives this job's payload. Use it in [`Job::options`].
+    pub fn on_failure_kind<H: Job>(mut self) -> Self {
+        self.on_failure = Some(Hook::sharing_payload::<H>());
         self
     }
 
@@ -424,6 +441,7 @@ impl Enqueue {
             unique: self.unique.or(defaults.unique),
             deadline: self.deadline.or(defaults.deadline),
             on_cancel: self.on_cancel.or(defaults.on_cancel),
+            on_failure: self.on_failure.or(defaults.on_failure),
             heartbeat_timeout: self.heartbeat_timeout.or(defaults.heartbeat_timeout),
             job_deadline: self.job_deadline.or(defaults.job_deadline),
             batch: self.batch.or(defaults.batch),
@@ -458,6 +476,11 @@ impl Enqueue {
             Some((key, OrderingPolicy::SkipDead)) => (text("ordering_key", Some(key))?, v1::OrderingPolicy::SkipDead),
             Some((key, OrderingPolicy::Strict)) => (text("ordering_key", Some(key))?, v1::OrderingPolicy::Strict),
         };
+        let hook = |hook: Option<Box<Hook>>, id_field| hook.map(|hook| hook.into_spec(id_field, &payload)).transpose();
+        let (on_cancel, on_failure) = (
+            hook(self.on_cancel, "on_cancel.id")?,
+            hook(self.on_failure, "on_failure.id")?,
+        );
         let spec = v1::JobSpec {
             id: id.to_string(),
             tenant: text("tenant", self.tenant)?,
@@ -486,7 +509,8 @@ impl Enqueue {
             ordering_key,
             ordering_policy: ordering_policy.into(),
             nonce: rand::random(),
-            on_cancel: self.on_cancel.map(on_cancel).transpose()?,
+            on_cancel,
+            on_failure,
             unique: self.unique.into_proto()?,
             // Tags are sent in the metadata, which older clusters also support.
             tags: Vec::new(),
@@ -497,7 +521,6 @@ impl Enqueue {
                 .wait_for
                 .map(|event| event.into_proto().map(Box::new))
                 .transpose()?,
-            on_failure: None,
         };
         Ok((id, spec))
     }
@@ -543,22 +566,6 @@ fn with_tags(mut metadata: HashMap<String, String>, tags: &[String]) -> Result<H
         0..=TAGS_MAX => Ok(metadata),
         count => Err(invalid(format!("at most {TAGS_MAX} tags are allowed, got {count}"))),
     }
-}
-
-/// Builds the specification of the cleanup job that runs when another job is cancelled. It has no ID, because the
-/// cluster assigns one.
-fn on_cancel(next: Box<(RawJob, Enqueue)>) -> Result<Box<v1::JobSpec>> {
-    let (job, options) = *next;
-    let id_given = options.id.is_some();
-    let (_, mut spec) = options.raw(job)?;
-    if id_given {
-        return Err(Error::Invalid {
-            field: "on_cancel.id",
-            message: "must not be set, because the cluster assigns the ID".to_owned(),
-        });
-    }
-    spec.id.clear();
-    Ok(Box::new(spec))
 }
 
 #[cfg(test)]

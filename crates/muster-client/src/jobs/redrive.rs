@@ -19,12 +19,20 @@ impl Client {
     ///
     /// The call is idempotent: calling it again returns the same new job, with `existed` set.
     pub async fn redrive(&self, id: JobId) -> Result<Enqueued> {
-        self.send_redrive(id, None, String::new()).await
+        self.send_redrive(id, None, String::new(), false).await
     }
 
     /// Like [`Self::redrive`], but with an explicit ID for the new job. Each distinct ID creates another job.
     pub async fn redrive_as(&self, id: JobId, new_id: JobId) -> Result<Enqueued> {
-        self.send_redrive(id, Some(new_id), String::new()).await
+        self.send_redrive(id, Some(new_id), String::new(), false).await
+    }
+
+    /// Like [`Self::redrive`], but confirms that the new job inherits the completed steps, although the job's
+    /// `on_failure` job may have undone them. Other redrives of such a job fail with `FAILURE_HANDLED`.
+    ///
+    /// To redrive a job that has already been redriven, pass a `new_id` as for [`Self::redrive_as`].
+    pub async fn redrive_keeping_steps(&self, id: JobId, new_id: Option<JobId>) -> Result<Enqueued> {
+        self.send_redrive(id, new_id, String::new(), true).await
     }
 
     /// Like [`Self::redrive`], but the new job does not inherit the step with the given name, or the steps and signals
@@ -35,7 +43,7 @@ impl Client {
     pub async fn redrive_from_step(&self, id: JobId, step: &str, new_id: Option<JobId>) -> Result<Enqueued> {
         let step = text("from_step", Some(step.to_owned()))?;
         self.check_from_step(id, &step).await?;
-        self.send_redrive(id, new_id, step).await
+        self.send_redrive(id, new_id, step, false).await
     }
 
     /// Checks that the cluster supports `from_step`, because a node of release 0.3 would ignore the field and keep all
@@ -71,12 +79,18 @@ impl Client {
     }
 
     /// Runs a finished job again as a new job. Without a `new_id`, the server derives the new ID deterministically.
-    async fn send_redrive(&self, id: JobId, new_id: Option<JobId>, from_step: String) -> Result<Enqueued> {
+    async fn send_redrive(
+        &self,
+        id: JobId,
+        new_id: Option<JobId>,
+        from_step: String,
+        keep_steps: bool,
+    ) -> Result<Enqueued> {
         let message = v1::RedriveJobRequest {
             id: id.to_string(),
             new_id: id_text(new_id),
             from_step,
-            keep_steps: false,
+            keep_steps,
         };
         let response = self.change(rpc!(JobServiceClient::redrive_job), message).await?;
         let job = response.job.unwrap_or_default();

@@ -83,28 +83,22 @@ impl Client {
     /// whether it was sent before or during the wait. A signal to a job that has been redriven goes to the new job.
     /// Fails with `JOB_FINISHED` if the job has finished. Requires a cluster of release 0.4 or later.
     pub async fn signal(&self, job: JobId, signal: Signal) -> Result<Signalled> {
-        let message = self.sealed_signal(job, signal)?;
+        let message = self.sealed_signal(job.to_string(), signal)?;
         let signal_id = message.signal_id.clone();
         let response = self.call(rpc!(JobServiceClient::signal_job), message).await;
         let response: v1::SignalJobResponse = response.map_err(|error| match error {
             Error::NotDone(reason) if reason.code == Code::Unimplemented => needs_upgrade("signals"),
             other => other,
         })?;
-        let job_id = response.job_id.parse().map_err(|_| {
-            final_error(
-                local(Code::Internal, "BAD_ANSWER", "the response contains no job"),
-                true,
-            )
-        })?;
         Ok(Signalled {
-            job_id,
+            job_id: receiver_id(&response.job_id)?,
             signal_id,
             signal_number: response.signal_number,
             existed: response.existed,
         })
     }
 
-    fn sealed_signal(&self, job: JobId, signal: Signal) -> Result<v1::SignalJobRequest> {
+    pub(super) fn sealed_signal(&self, job_id: String, signal: Signal) -> Result<v1::SignalJobRequest> {
         let mut spec = v1::JobSpec {
             id: text("signal_id", signal.id.or_else(|| Some(JobId::new().to_string())))?,
             kind: signal_kind(&signal.name),
@@ -113,12 +107,18 @@ impl Client {
         };
         self.codec().seal_job(self.tenant(), &mut spec)?;
         Ok(v1::SignalJobRequest {
-            id: job.to_string(),
+            id: job_id,
             name: signal.name,
             payload: spec.payload,
             signal_id: spec.id,
         })
     }
+}
+
+/// Parses the ID of the job that received a signal.
+pub(super) fn receiver_id(id: &str) -> Result<JobId> {
+    let missing = || local(Code::Internal, "BAD_ANSWER", "the response contains no job");
+    id.parse().map_err(|_| final_error(missing(), true))
 }
 
 impl<J: Job> JobHandle<J> {
@@ -152,7 +152,7 @@ mod tests {
         let codec = client.codec();
 
         let signal = Signal::new("approval").id("review-17").json(&"ada").unwrap();
-        let sent = client.sealed_signal(JobId::new(), signal).unwrap();
+        let sent = client.sealed_signal(String::new(), signal).unwrap();
         assert_eq!((&*sent.name, &*sent.signal_id), ("approval", "review-17"));
         let payload = sent.payload.clone().unwrap();
         let as_event = codec.open_payload("shop", "event:signal:approval", payload.data, payload.content_type);
@@ -165,7 +165,7 @@ mod tests {
                 name: "charge".into(),
                 result: codec.seal_result("shop", "order", "a", "7".into()),
                 position: 1,
-                ordered: false,
+                ordered: true,
             }],
             timeline: vec![
                 record("charge", v1::StepType::Function),

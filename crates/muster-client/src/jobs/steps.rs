@@ -1,7 +1,7 @@
 //! The timeline of a job: the steps of its handler and the signals that it has received.
 
 use std::collections::HashMap;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use muster_proto::v1;
@@ -121,7 +121,7 @@ pub struct StepInfo {
     /// True if the job's most recent suspension waits or waited for this step.
     pub awaited: bool,
     /// The result of the function or child job, or the payload of the event or signal. Empty once the job has
-    /// succeeded, and if [`crate::JobInfo::data_withheld`] is set.
+    /// succeeded, unless the signal is unread or the job retains its steps, and if [`crate::JobInfo::data_withheld`] is set.
     pub result: Bytes,
     /// Media type of the payload of the event or signal.
     pub content_type: String,
@@ -141,6 +141,16 @@ pub struct StepInfo {
     pub child_state: Option<JobState>,
     /// True if the child job is not cancelled when its parent finishes.
     pub detached: bool,
+    /// How long the function ran, if its worker reported it.
+    pub duration: Option<Duration>,
+    /// True if the step is a failed try of a function that the handler ran again.
+    pub retried: bool,
+    /// True for a signal that the handler had not received when the job finished.
+    pub unread: bool,
+    /// True if later runs expect the handler to call this step before it needs a later outcome.
+    pub ordered: bool,
+    /// A digest of the arguments with which the child job was started.
+    pub arguments_digest: Option<u64>,
 }
 
 impl StepInfo {
@@ -183,6 +193,11 @@ impl From<v1::StepRecord> for StepInfo {
             child_kind: non_empty(step.child_kind),
             child_state: (step.child_state != 0).then(|| JobState::from_proto(step.child_state)),
             detached: step.detached,
+            duration: step.duration.and_then(|duration| duration.try_into().ok()),
+            retried: step.retried,
+            unread: step.unread,
+            ordered: step.ordered,
+            arguments_digest: (step.arguments_digest != 0).then_some(step.arguments_digest),
         }
     }
 }

@@ -72,6 +72,8 @@ pub enum JobOption {
     PreferredLabels,
     UniqueUntil,
     OnConflict,
+    /// See [`Client::retain_queue_steps`].
+    RetainSteps,
 }
 
 impl JobOption {
@@ -91,6 +93,7 @@ impl JobOption {
             Self::PreferredLabels => "preferred_labels",
             Self::UniqueUntil => "unique_until",
             Self::OnConflict => "on_conflict",
+            Self::RetainSteps => "retain_steps",
         }
     }
 }

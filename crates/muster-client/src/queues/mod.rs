@@ -1,6 +1,7 @@
 //! Listing, pausing and weighting queues.
 
 pub(crate) mod defaults;
+mod retained_steps;
 
 use std::time::Duration;
 

@@ -15,6 +15,7 @@ use crate::duration::{duration_to_proto, optional};
 use crate::error::Result;
 use crate::jobs::Enqueued;
 use crate::jobs::definition::{Job, RawJob};
+use crate::jobs::hooks::has_failure_hook;
 use crate::jobs::options::Enqueue;
 use crate::schedules::views::{PreviewedInstant, ScheduleChange, ScheduleInfo};
 
@@ -194,7 +195,8 @@ impl Schedule {
 impl Client {
     /// Converts a schedule to the wire format, encrypting the payload if the client has a keyring. The schedule's name
     /// stands in for the job ID, so that equal payloads of one schedule have equal digests.
-    fn sealed(&self, mut schedule: Schedule) -> Result<v1::Schedule> {
+    async fn sealed(&self, mut schedule: Schedule) -> Result<v1::Schedule> {
+        self.check_failure_hooks(has_failure_hook(&schedule.spec.job)).await?;
         if let Some(job) = &mut schedule.spec.job {
             job.id.clone_from(&schedule.spec.name);
             self.codec().seal_job(self.tenant(), job)?;
@@ -219,7 +221,7 @@ impl Client {
     /// Creates a schedule. Fails with `SCHEDULE_EXISTS` if the tenant already has a schedule with this name.
     pub async fn create_schedule(&self, schedule: Schedule) -> Result<ScheduleInfo> {
         let message = v1::CreateScheduleRequest {
-            schedule: Some(self.sealed(schedule)?),
+            schedule: Some(self.sealed(schedule).await?),
         };
         let response = self
             .change(rpc!(ScheduleServiceClient::create_schedule), message)
@@ -231,7 +233,7 @@ impl Client {
     /// With `dry_run`, the changes are reported but not applied.
     pub async fn put_schedule(&self, schedule: Schedule, dry_run: bool) -> Result<ScheduleChange> {
         let message = v1::UpdateScheduleRequest {
-            schedule: Some(self.sealed(schedule)?),
+            schedule: Some(self.sealed(schedule).await?),
             create_missing: true,
             dry_run,
         };

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use muster_proto::v1;
 
 use crate::jobs::definition::Job;
+use crate::jobs::hooks::LEVEL_6;
 use crate::jobs::id::JobId;
 use crate::jobs::states::Priority;
 use crate::jobs::views::time;
@@ -42,16 +43,18 @@ pub struct RecordedJob {
     pub ordering_key: Option<String>,
     /// The job's metadata, which includes its tags.
     pub metadata: HashMap<String, String>,
+    /// The job that the cluster would enqueue if this job did not succeed.
+    pub on_failure: Option<Box<RecordedJob>>,
 }
 
 impl RecordedJob {
     /// Records a job. `tenant` applies unless the job specifies its own.
     pub(crate) fn new(tenant: &str, spec: v1::JobSpec) -> Self {
         let set = |text: String| Some(text).filter(|text| !text.is_empty());
+        let tenant = set(spec.tenant).unwrap_or_else(|| tenant.to_owned());
         Self {
             // A child has no ID until the cluster accepts it.
             id: spec.id.parse().unwrap_or_default(),
-            tenant: set(spec.tenant).unwrap_or_else(|| tenant.to_owned()),
             queue: spec.queue,
             kind: spec.kind,
             payload: spec
@@ -66,6 +69,8 @@ impl RecordedJob {
             idempotency_key: set(spec.idempotency_key),
             ordering_key: set(spec.ordering_key),
             metadata: spec.metadata,
+            on_failure: spec.on_failure.map(|hook| Box::new(Self::new(&tenant, *hook))),
+            tenant,
         }
     }
 
@@ -114,6 +119,7 @@ pub(crate) fn lease(spec: v1::JobSpec) -> v1::LeasedJob {
         time_left: spec.attempt_timeout.or(Some(ATTEMPT_TIMEOUT)),
         heartbeat_timeout: spec.heartbeat_timeout,
         batch: spec.batch,
+        feature_level: LEVEL_6,
         ..v1::LeasedJob::default()
     }
 }

@@ -231,10 +231,7 @@ impl Recorder {
             let jobs = self.submit_all(tenant, &request.jobs).await?;
             Box::new(v1::ExtendBatchResponse { jobs })
         } else if request.is::<v1::KeepStepRequest>() {
-            Box::new(v1::KeepStepResponse {
-                position: 0,
-                steps: Vec::new(),
-            })
+            Box::new(v1::KeepStepResponse::default())
         } else if let Some(request) = request.downcast_ref::<v1::PublishEventRequest>() {
             self.0.lock().events.push(RecordedEvent {
                 name: request.name.clone(),

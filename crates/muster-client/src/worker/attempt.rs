@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 use tracing::{Instrument, Span};
 
 use super::context::Context;
+use super::durable::Availability;
 use super::failure::JobError;
 use super::handler::{RawPayload, Registered};
 use super::stats::{Counters, add};
@@ -38,6 +39,7 @@ pub(super) struct FinishedAttempt {
 pub(super) struct Launcher {
     runtime: Handle,
     counters: Arc<Counters>,
+    pub(super) availability: Availability,
     /// The attempts that the next call of [`Self::spawn_queued`] starts.
     queued: Mutex<Vec<BoxFuture<'static, ()>>>,
     finished: Mutex<Vec<FinishedAttempt>>,
@@ -71,6 +73,7 @@ impl Launcher {
         Arc::new(Self {
             runtime,
             counters,
+            availability: Availability::default(),
             queued: Mutex::default(),
             finished: Mutex::default(),
             wake: Notify::new(),
@@ -100,7 +103,8 @@ impl Launcher {
                 return;
             }
             add(&guard.launcher.counters.started);
-            let result = run(&handler, payload, &context, &guard.launcher.counters).await;
+            let launcher = &guard.launcher;
+            let result = run(&handler, payload, &context, &launcher.counters, &launcher.availability).await;
             guard.record(Some(result));
             // Yield so that other attempts that are about to finish can be reported in the same frame.
             tokio::task::yield_now().await;
@@ -178,6 +182,7 @@ pub(super) async fn run(
     payload: v1::Payload,
     context: &Context,
     counters: &Counters,
+    availability: &Availability,
 ) -> Result<Bytes, JobError> {
     let run = async {
         if let Some(key) = context.event().and_then(|event| event.payload_key()) {
@@ -193,14 +198,9 @@ pub(super) async fn run(
         )?;
         let data = compression::decode(data, encoding)
             .map_err(|error| JobError::invalid_payload(format!("cannot decompress the payload: {error}")))?;
-        let running = handler.run(RawPayload { data, content_type }, context.clone());
+        let start = || handler.run(RawPayload { data, content_type }, context.clone());
+        let result = context.drive(handler.can_suspend(), availability, start).await;
         let waits = context.steps().waits();
-        let result = if handler.can_suspend() {
-            waits.drive(running).await
-        } else {
-            running.await
-        };
-        let result = context.conclude(result).await;
         result.map_err(|error| context.snooze_if_batch_rejected(error).after_step_calls(waits.calls()))
     };
     spans::process(context, catch_panic(context, counters, run)).await

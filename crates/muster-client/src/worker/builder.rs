@@ -494,7 +494,7 @@ impl WorkerBuilder {
             confirms_starts: true,
             reconnect_grace: Some(duration_to_proto("reconnect_grace", self.reconnect_grace)?),
             resume: None,
-            reports_signals: false,
+            reports_signals: true,
         };
         Ok(Worker {
             client: self.client,

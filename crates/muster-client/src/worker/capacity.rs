@@ -34,7 +34,7 @@ fn is_outage(error: &Error) -> bool {
 
 impl Context {
     /// Retries until the call's deadline, or for the rest of the attempt after an outage or a `paced` rejection.
-    pub(super) async fn call_with_capacity<A, F>(&self, call: impl Fn() -> F) -> Result<()>
+    pub(super) async fn call_with_capacity<A, F>(&self, call: impl Fn() -> F) -> Result<A>
     where
         F: Future<Output = Result<A>>,
     {
@@ -43,7 +43,7 @@ impl Context {
         let (mut backoff, mut maybe_done) = (BACKOFF_BASE, false);
         loop {
             let error = match call().await {
-                Ok(_) => return Ok(()),
+                Ok(response) => return Ok(response),
                 // A later rejection does not prove that an unanswered request had no effect.
                 Err(Error::NotDone(reason)) if maybe_done => Error::Unknown(reason),
                 Err(error) => error,

@@ -12,6 +12,7 @@ use crate::connection::rpc::rpc;
 use crate::encryption::codec::Codec;
 use crate::error::{Error, Reason, Result};
 use crate::jobs::definition::Job;
+use crate::jobs::hooks::failure_hooks_unsupported;
 use crate::jobs::new_job::NewJob;
 use crate::jobs::options::Enqueue;
 
@@ -26,11 +27,20 @@ const SNOOZE_MIN: Duration = Duration::from_secs(1);
 pub(super) struct Children {
     pub(super) jobs: Vec<v1::JobSpec>,
     bytes: usize,
+    /// The job's next generation, if the handler has asked for one.
+    pub(super) continuation: Option<Box<v1::Continued>>,
     /// The latest rejection of [`Context::extend_batch`] for a temporary lack of capacity.
     batch_rejection: Option<Box<Reason>>,
 }
 
 impl Children {
+    /// Takes the job's next generation together with the child jobs.
+    pub(super) fn take_continuation(&mut self) -> Option<Box<v1::Continued>> {
+        let mut next = self.continuation.take()?;
+        next.children = std::mem::take(&mut self.jobs);
+        Some(next)
+    }
+
     pub(super) fn add(&mut self, codec: &Codec, tenant: &str, job: NewJob) -> Result<()> {
         let call = job.spec.id.clone();
         let spec = job.into_sealed_spec(codec, tenant, &call)?;
@@ -77,6 +87,8 @@ impl Context {
     /// Like [`Self::enqueue_on_success`], but for a job with options or without a Rust type. The child cannot have its
     /// own ID or idempotency key.
     pub fn enqueue_on_success_with(&self, job: NewJob) -> Result<(), JobError> {
+        let unsupported = |error: Error| JobError::retry(error.to_string()).with_class("ChildRefused");
+        self.check_failure_hook(&job.spec).map_err(unsupported)?;
         self.children()
             .lock()
             .add(self.steps().codec(), self.tenant(), job)
@@ -97,6 +109,7 @@ impl Context {
         if jobs.is_empty() {
             return Ok(());
         }
+        jobs.iter().try_for_each(|job| self.check_failure_hook(job))?;
         let sending = crate::spans::send(&mut jobs);
         for job in &mut jobs {
             client.codec().seal_job(self.tenant(), job)?;
@@ -107,7 +120,7 @@ impl Context {
             jobs,
         };
         let call = || client.call_unless_full(rpc!(BatchServiceClient::extend_batch), message.clone());
-        let result = Box::pin(self.call_with_capacity(call)).await;
+        let result = Box::pin(self.call_with_capacity(call)).await.map(drop);
         sending.record(&result);
         if let Err(error) = &result
             && capacity_delay(error).is_some()
@@ -115,6 +128,14 @@ impl Context {
             self.children().lock().batch_rejection = error.reason().cloned().map(Box::new);
         }
         result
+    }
+
+    /// Fails if the job has an `on_failure` job that the cluster would ignore.
+    pub(super) fn check_failure_hook(&self, job: &v1::JobSpec) -> Result<()> {
+        if job.on_failure.is_some() && !self.has_level_6() {
+            return Err(failure_hooks_unsupported());
+        }
+        Ok(())
     }
 
     /// Converts a propagated rejection of [`Self::extend_batch`] into a snooze.

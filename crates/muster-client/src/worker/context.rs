@@ -2,6 +2,8 @@
 
 use std::any::Any;
 use std::collections::HashMap;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
@@ -13,7 +15,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::children::Children;
-use super::durable::CheckpointGuard;
+use super::durable::{CheckpointGuard, FailedJob, Linger};
 use super::failure::JobError;
 use super::log::{self, Lines};
 use super::notes::{self, Notes};
@@ -23,6 +25,7 @@ use crate::client::Client;
 use crate::duration::after;
 use crate::events::ReceivedEvent;
 use crate::jobs::details::{DEBUG, REPLAY_OF};
+use crate::jobs::hooks::LEVEL_6;
 use crate::jobs::id::JobId;
 use crate::jobs::views::time;
 use crate::workflows::ParentResult;
@@ -77,7 +80,12 @@ struct Inner {
     saved_checkpoint: Mutex<Option<Bytes>>,
     /// The latest progress, which is also sent again.
     saved_progress: Mutex<Option<v1::Progress>>,
+    /// The latest progress report of a replay, which is sent when the replay ends.
+    replayed_progress: Mutex<Option<Box<v1::Progress>>>,
     heartbeat_timeout: Option<Duration>,
+    feature_level: u32,
+    generation: u32,
+    failed_job: Option<Box<FailedJob>>,
     steps: Steps,
     parents: Vec<ParentResult>,
     batch: Option<JobId>,
@@ -109,6 +117,10 @@ impl Timeout {
 impl Context {
     pub(super) fn new(id: JobId, job: v1::LeasedJob, state: Arc<State>, notes: Arc<Notes>, client: Client) -> Self {
         let timeout = time_left(&job, SystemTime::now()).map(Timeout::after);
+        let linger = Linger::new(&job);
+        let failed_job = job
+            .failed_job
+            .map(|failed| Box::new(FailedJob::decrypt(*failed, &job.tenant, &client)));
         let parents = job.parents.into_iter();
         let parents = parents.map(|parent| ParentResult::decrypt_from_proto(parent, &job.tenant, client.codec()));
         let parents = parents.collect();
@@ -144,8 +156,12 @@ impl Context {
                 checkpoint: job.checkpoint,
                 saved_checkpoint: Mutex::default(),
                 saved_progress: Mutex::default(),
+                replayed_progress: Mutex::default(),
                 heartbeat_timeout,
-                steps: Steps::new(client, job.steps, job.timeline),
+                feature_level: job.feature_level,
+                generation: job.generation,
+                failed_job,
+                steps: Steps::new(client, job.steps, job.timeline, linger),
                 parents,
                 batch: Some(job.batch)
                     .filter(|id| !id.is_empty())
@@ -165,6 +181,15 @@ impl Context {
 
     pub(super) fn steps(&self) -> &Steps {
         &self.inner.steps
+    }
+
+    pub(super) fn has_level_6(&self) -> bool {
+        self.inner.feature_level >= LEVEL_6
+    }
+
+    /// Returns the number of existing clones of this context.
+    pub(super) fn clones(&self) -> usize {
+        Arc::strong_count(&self.inner)
     }
 
     pub(super) fn is_suspect(&self) -> bool {
@@ -209,6 +234,16 @@ impl Context {
     /// Returns the number of this attempt, starting at 1. It starts at 1 again after each suspension.
     pub fn attempt(&self) -> u32 {
         self.inner.attempt
+    }
+
+    /// Returns the number of times that the job has continued with [`Self::continue_with`].
+    pub fn generation(&self) -> u32 {
+        self.inner.generation
+    }
+
+    /// If this is an [`on_failure`](crate::Enqueue::on_failure) job, returns the job that did not succeed.
+    pub fn failed_job(&self) -> Option<&FailedJob> {
+        self.inner.failed_job.as_deref()
     }
 
     /// Returns the maximum number of attempts that may fail or time out. If the last attempt fails, the job becomes
@@ -382,7 +417,8 @@ impl Context {
     ///
     /// `done` of `total` units are complete, where a `total` of 0 means unknown. `unit` names what is being counted,
     /// and `message` is a human-readable status line. Progress never decreases: a report with a lower `done` value than
-    /// before is ignored.
+    /// before is ignored. After a suspension, the job keeps its earlier progress until the handler has passed the step at
+    /// which it was suspended.
     pub fn progress(&self, done: u64, total: u64, unit: impl Into<String>, message: impl Into<String>) {
         let progress = v1::Progress {
             done,
@@ -391,6 +427,24 @@ impl Context {
             message: message.into(),
             at: None,
         };
+        if self.steps().waits().is_replaying() {
+            *self.inner.replayed_progress.lock() = Some(Box::new(progress));
+            return self.heartbeat();
+        }
+        self.send_replayed_progress();
+        self.send_progress(progress);
+    }
+
+    /// Sends the progress that was held back during a replay, if the replay has ended.
+    pub(super) fn send_replayed_progress(&self) {
+        let has_ended = |_: &mut _| !self.steps().waits().is_replaying();
+        let progress = self.inner.replayed_progress.lock().take_if(has_ended);
+        if let Some(progress) = progress {
+            self.send_progress(*progress);
+        }
+    }
+
+    fn send_progress(&self, progress: v1::Progress) {
         *self.inner.saved_progress.lock() = Some(progress.clone());
         self.count_update();
         self.inner.notes.report_progress(self.fence(), progress);
@@ -411,11 +465,21 @@ impl Context {
     /// # }
     /// ```
     pub fn log(&self, text: impl AsRef<str>) {
-        if self.inner.steps.waits().is_replaying() {
-            return;
+        if !self.inner.steps.waits().is_replaying() {
+            self.append_lines(text.as_ref());
         }
+    }
+
+    /// Writes a warning to the attempt's log, even during a replay, and to the process log.
+    pub(super) fn warn(&self, class: &str, message: &str) {
+        // Without a parent span, `LogLayer` does not add the line a second time.
+        tracing::warn!(parent: None, job = %self.job_id(), kind = self.kind(), attempt = self.attempt(), class, "{message}");
+        self.append_lines(&format!("{class}: {message}"));
+    }
+
+    fn append_lines(&self, text: &str) {
         let codec = self.inner.steps.codec();
-        for line in text.as_ref().lines() {
+        for line in text.lines() {
             let line = codec.seal_error(self.tenant(), self.kind(), log::truncate_line(line).to_owned());
             self.inner.lines.push(line);
         }
@@ -493,7 +557,12 @@ impl Context {
 
     /// Like [`Self::cancelled`], but does not count as an observation by the handler.
     pub(super) async fn stopped(&self) {
-        self.inner.token.cancelled().await;
+        let mut cancelled = pin!(self.inner.token.cancelled());
+        poll_fn(|cx| {
+            let waker = self.steps().waits().idle_waker(cx.waker());
+            cancelled.as_mut().poll(&mut std::task::Context::from_waker(&waker))
+        })
+        .await;
     }
 
     /// Asks the attempt to stop. The first reason is retained, although [`super::pool`] gives a lost lease precedence
@@ -504,6 +573,7 @@ impl Context {
             let _ = self.inner.stop.set(reason);
         });
         self.inner.token.cancel();
+        self.steps().waits().wake_driver();
     }
 }
 

@@ -9,14 +9,14 @@ use std::time::Duration;
 use muster_proto::v1;
 use muster_proto::v1::attempt_report::Outcome;
 
-use super::durable::StepFailed;
+use super::durable::{StepFailed, Suspension};
 
 /// The protocol's limits on the class, message, details and retry delay of a handler's error. Longer strings are
 /// truncated, and longer delays are capped.
 const CLASS_MAX: usize = 128;
 const MESSAGE_MAX: usize = 4 << 10;
 const DETAILS_MAX: usize = 16 << 10;
-const WAIT_MAX: Duration = Duration::from_hours(31 * 24);
+pub(super) const WAIT_MAX: Duration = Duration::from_hours(31 * 24);
 
 /// An error from a handler, which also determines what happens to the job next.
 ///
@@ -40,8 +40,9 @@ enum Disposition {
     Cancelled,
     Preempted,
     Crashed,
-    /// The handler waits until this number of these steps have completed.
-    Suspended(Vec<v1::StepId>, u32),
+    Suspended(Box<Suspension>),
+    /// The handler has asked for the next generation, which its context holds.
+    Continued,
     StepFailed(Box<FailedSteps>),
 }
 
@@ -116,15 +117,27 @@ impl JobError {
         Self::new(Disposition::Crashed, "WorkerBlocked", message)
     }
 
-    pub(super) fn suspended(steps: Vec<v1::StepId>, count: u32) -> Self {
+    pub(super) fn suspended(suspension: Suspension) -> Self {
         let message = "the job has been suspended until its steps complete";
-        Self::new(Disposition::Suspended(steps, count), "Suspended", message)
+        Self::new(Disposition::Suspended(Box::new(suspension)), "Suspended", message)
+    }
+
+    pub(super) fn continued() -> Self {
+        Self::new(
+            Disposition::Continued,
+            "Continued",
+            "the job continues with a new payload",
+        )
+    }
+
+    pub(super) fn is_continuation(&self) -> bool {
+        self.disposition == Disposition::Continued
     }
 
     /// If this is a suspension, returns the awaited steps and how many of them must complete.
     pub(super) fn suspension(&self) -> Option<(&[v1::StepId], u32)> {
         match &self.disposition {
-            Disposition::Suspended(steps, count) => Some((steps.as_slice(), *count)),
+            Disposition::Suspended(suspension) => Some((suspension.steps.as_slice(), suspension.count)),
             _ => None,
         }
     }
@@ -170,7 +183,8 @@ impl JobError {
     }
 
     /// Returns the stored failure if this error came from a child job that did not succeed, from
-    /// [`crate::Context::step_recording_errors`], or from a step whose result exceeded the limits on steps.
+    /// [`crate::Context::step_recording_errors`], from a step that has used its [attempts](crate::StepOptions::attempts),
+    /// or from a step whose result exceeded the limits on steps.
     ///
     /// Every replay of the handler receives the same failure, so it is safe to handle. Propagate all other errors of step
     /// calls. If the handler returns this error, the job becomes dead immediately.
@@ -193,6 +207,15 @@ impl JobError {
             message: truncate_text(self.message.clone(), MESSAGE_MAX),
             details: String::new(),
         })
+    }
+
+    /// If another try of a step could succeed, returns the delay that the error requests, if any.
+    #[allow(clippy::option_option, reason = "a retry may have no delay of its own")]
+    pub(super) fn retry_delay(&self) -> Option<Option<Duration>> {
+        match self.disposition {
+            Disposition::Retry(delay) => Some(delay),
+            _ => None,
+        }
     }
 
     /// Returns true for an ordinary error, as opposed to an outcome that the handler chose.
@@ -234,12 +257,16 @@ impl JobError {
         &self.message
     }
 
-    /// Returns true if the job was snoozed, throttled, suspended or handed back, which is not a failure.
+    /// Returns true if the job was snoozed, throttled, suspended, continued or handed back, which is not a failure.
     #[cfg(feature = "opentelemetry")]
     pub(crate) fn is_postponement(&self) -> bool {
         matches!(
             self.disposition,
-            Disposition::Snooze(_) | Disposition::Throttled(..) | Disposition::Suspended(..) | Disposition::Preempted
+            Disposition::Snooze(_)
+                | Disposition::Throttled(..)
+                | Disposition::Suspended(..)
+                | Disposition::Continued
+                | Disposition::Preempted
         )
     }
 
@@ -276,20 +303,15 @@ impl JobError {
             failed_steps: Vec::new(),
         };
         match self.disposition {
-            Disposition::Permanent => Outcome::Failed(failed(true, None)),
+            // A continuation reaches this point only if it was created for another attempt.
+            Disposition::Permanent | Disposition::Continued => Outcome::Failed(failed(true, None)),
             Disposition::Retry(after) => Outcome::Failed(failed(false, after.and_then(capped_delay))),
             Disposition::Crashed => Outcome::Failed(failed(false, None)),
             Disposition::StepFailed(steps) => Outcome::Failed(v1::Failed {
                 failed_steps: steps.names,
                 ..failed(true, None)
             }),
-            Disposition::Suspended(steps, count) => Outcome::Suspended(v1::Suspended {
-                steps,
-                count,
-                busy: String::new(),
-                linger: None,
-                recheck_after: None,
-            }),
+            Disposition::Suspended(suspension) => Outcome::Suspended(suspension.into_proto()),
             Disposition::Cancelled => Outcome::Cancelled(v1::AttemptCancelled {}),
             Disposition::Preempted => Outcome::Preempted(v1::Preempted {}),
             Disposition::Snooze(delay) => Outcome::Snoozed(v1::Snoozed {

@@ -18,6 +18,7 @@ use crate::connection::rpc::rpc;
 use crate::duration::{after, optional};
 use crate::error::Result;
 use crate::events::ReceivedEvent;
+use crate::jobs::hooks::has_failure_hook;
 use crate::jobs::new_job::NewJob;
 use crate::jobs::states::JobState;
 use crate::workflows::ParentResult;
@@ -189,6 +190,8 @@ impl Client {
         for child in children {
             all.add(self.codec(), &job.tenant, child)?;
         }
+        let client = self.with_tenant(&job.tenant)?;
+        client.check_failure_hooks(has_failure_hook(&all.jobs)).await?;
         let done = v1::Succeeded {
             result: result.into(),
             result_json: None,

@@ -27,9 +27,10 @@ pub(super) fn attempt_finished(context: &Context, outcome: &Outcome) {
             tracing::debug!(%job, kind, attempt, key, ?retry_after, "job throttled");
         }
         Outcome::Suspended(_) => tracing::debug!(%job, kind, attempt, "job suspended"),
+        Outcome::Continued(_) => tracing::debug!(%job, kind, attempt, "job continued"),
         Outcome::Cancelled(_) => tracing::debug!(%job, kind, attempt, "attempt cancelled"),
         Outcome::Preempted(_) => tracing::debug!(%job, kind, attempt, "attempt handed back"),
-        Outcome::Succeeded(_) | Outcome::Continued(_) => {}
+        Outcome::Succeeded(_) => {}
     }
 }
 

@@ -53,7 +53,7 @@ mod watchdog;
 
 pub use builder::{Worker, WorkerBuilder};
 pub use context::{Context, StopReason};
-pub use durable::{AnyStep, ChildFailed, ChildJob, StepFailed, StepHandle};
+pub use durable::{AnyStep, ChildFailed, ChildJob, FailedJob, StepFailed, StepHandle, StepOptions};
 pub use failure::JobError;
 pub use fetch::{FetchJobs, FetchedJob};
 pub use group::GroupedJob;

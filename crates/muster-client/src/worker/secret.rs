@@ -44,6 +44,7 @@ pub(super) fn seal(codec: &Codec, owner: (&str, &str), limit_keys: &[String], jo
             error: encrypt(throttled.error),
             ..throttled
         }),
+        // The payload of a continuation is already encrypted.
         other @ (Outcome::Cancelled(_) | Outcome::Preempted(_) | Outcome::Suspended(_) | Outcome::Continued(_)) => {
             other
         }

@@ -22,6 +22,8 @@ pub struct WorkerStats {
     pub throttled: u64,
     /// Number of attempts whose handler suspended its job to wait for steps.
     pub suspended: u64,
+    /// Number of attempts whose handler continued its job with a new payload.
+    pub continued: u64,
     /// Number of attempts that stopped in response to a cancellation request.
     pub cancelled: u64,
     /// Number of attempts that were handed back, for example during shutdown.
@@ -43,6 +45,7 @@ pub(super) struct Counters {
     pub snoozed: AtomicU64,
     pub throttled: AtomicU64,
     pub suspended: AtomicU64,
+    pub continued: AtomicU64,
     pub cancelled: AtomicU64,
     pub preempted: AtomicU64,
     pub leases_lost: AtomicU64,
@@ -61,6 +64,7 @@ impl Counters {
             snoozed: get(&self.snoozed),
             throttled: get(&self.throttled),
             suspended: get(&self.suspended),
+            continued: get(&self.continued),
             cancelled: get(&self.cancelled),
             preempted: get(&self.preempted),
             leases_lost: get(&self.leases_lost),

@@ -1,8 +1,9 @@
 //! Durable steps, whose results are stored with the job so that later attempts do not repeat them.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::fmt::Display;
 use std::future::Future;
+use std::time::Duration;
 
 use bytes::Bytes;
 use muster_proto::v1;
@@ -10,10 +11,11 @@ use muster_proto::v1::worker_service_client::WorkerServiceClient;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 use tonic::Code;
 
 use super::context::Context;
-use super::durable::{IN_STEP_FUNCTION, Waits, is_unsupported, mismatch, needs_upgrade, step_id};
+use super::durable::{IN_STEP_FUNCTION, Linger, Waits, mismatch, needs_upgrade, step_id};
 use super::failure::JobError;
 use crate::client::Client;
 use crate::connection::rpc::rpc;
@@ -30,8 +32,8 @@ pub(super) struct Steps {
     client: Client,
     done: Mutex<HashMap<String, Bytes>>,
     /// The names of the handler's steps that are running or have been stored in this attempt, for rejecting a repeated
-    /// name.
-    used: Mutex<HashSet<String>>,
+    /// name. The value is the step whose function made the call.
+    used: Mutex<HashMap<String, Option<String>>>,
     waits: Waits,
 }
 
@@ -43,6 +45,23 @@ pub(super) struct Reservation<'a> {
     pub(super) is_stored: bool,
 }
 
+/// What to do with the error of a step's function.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum OnError<'a> {
+    Return,
+    Store,
+    /// Store it under this name if another try could succeed, and otherwise as the step's outcome.
+    Retry(&'a str),
+}
+
+/// The stored outcome of one try of a step.
+pub(super) enum Tried<T> {
+    /// The step has an outcome. The value is its result, if this try has computed it.
+    Finished(Option<T>),
+    /// The try failed, and its error may have requested a delay.
+    Retry(Option<Duration>),
+}
+
 impl Drop for Reservation<'_> {
     fn drop(&mut self) {
         if !self.is_stored {
@@ -52,18 +71,20 @@ impl Drop for Reservation<'_> {
 }
 
 impl Steps {
-    pub(super) fn new(client: Client, steps: Vec<v1::Step>, timeline: Vec<v1::StepRecord>) -> Self {
+    pub(super) fn new(client: Client, steps: Vec<v1::Step>, timeline: Vec<v1::StepRecord>, linger: Linger) -> Self {
+        let waits = Waits::new(&steps, timeline, linger);
         let done = steps.into_iter().map(|step| (step.name, step.result));
         Self {
             client,
             done: Mutex::new(done.collect()),
             used: Mutex::default(),
-            waits: Waits::new(timeline),
+            waits,
         }
     }
 
     pub(super) fn reserve<'a>(&'a self, name: &'a str) -> Result<Reservation<'a>, JobError> {
-        if !self.used.lock().insert(name.to_owned()) {
+        let outer = IN_STEP_FUNCTION.try_with(String::clone).ok();
+        if self.used.lock().insert(name.to_owned(), outer).is_some() {
             let message =
                 format!("the step name {name:?} was already used in this attempt; give each step its own name");
             return Err(JobError::permanent(message).with_class("StepNotKept"));
@@ -79,16 +100,13 @@ impl Steps {
         self.used.lock().clear();
     }
 
-    pub(super) fn results(&self) -> HashMap<String, Bytes> {
-        self.done.lock().clone()
+    /// Lets the next try of a step call the steps within its function again.
+    pub(super) fn free_names_within(&self, name: &str) {
+        self.used.lock().retain(|_, outer| outer.as_deref() != Some(name));
     }
 
-    /// Returns the type of a step that the job has stored or opened.
-    pub(super) fn step_type(&self, id: &v1::StepId) -> Option<v1::StepType> {
-        if id.signal_number == 0 && self.done.lock().contains_key(&id.name) {
-            return Some(v1::StepType::Function);
-        }
-        self.waits.step_type(id)
+    pub(super) fn results(&self) -> HashMap<String, Bytes> {
+        self.done.lock().clone()
     }
 
     pub(super) fn waits(&self) -> &Waits {
@@ -134,7 +152,7 @@ impl Context {
         Fut: Future<Output = Result<T, E>>,
         JobError: From<E>,
     {
-        self.named_step(name, false, run).await
+        self.named_step(name, OnError::Return, run).await
     }
 
     /// Like [`Self::step`], but also stores an error that the function returns, so that the step does not run again.
@@ -161,13 +179,13 @@ impl Context {
         Fut: Future<Output = Result<T, E>>,
         JobError: From<E>,
     {
-        self.named_step(name, true, run).await
+        self.named_step(name, OnError::Store, run).await
     }
 
     async fn named_step<T, E, Fut>(
         &self,
         name: &str,
-        record_errors: bool,
+        on_error: OnError<'_>,
         run: impl FnOnce() -> Fut,
     ) -> Result<T, JobError>
     where
@@ -175,118 +193,151 @@ impl Context {
         Fut: Future<Output = Result<T, E>>,
         JobError: From<E>,
     {
-        let steps = self.steps();
-        let _call = steps.waits.begin_call()?;
-        let mut reservation = steps.reserve(name)?;
-        let mut admitted = None;
-        let result = if steps.waits.step_type(&step_id(name)) == Some(v1::StepType::Function) {
-            Err(self.read_failure(&step_id(name)).await)
-        } else if let Some(stored) = self.stored_result(name) {
-            stored
-        } else {
-            steps.waits.end_replay();
-            admitted = Some(self.admit(step_id(name)).await?);
-            // The function is called inside the scope, because it may do work before it returns its future.
-            let running = IN_STEP_FUNCTION.scope(name.to_owned(), async move { run().await });
-            let result = running.await.map_err(JobError::from);
-            self.store_outcome(name, result, record_errors).await
+        let reservation = self.steps().reserve(name)?;
+        let value = match self.try_step(name, on_error, run).await? {
+            Tried::Finished(value) => value,
+            Tried::Retry(_) => None,
         };
-        reservation.is_stored = match &result {
-            Ok(_) => true,
-            Err(error) => error.step_failure().is_some_and(|failure| failure.name == name),
-        };
-        if reservation.is_stored {
-            steps.waits.note_stored(name);
-        }
-        if let Some(admitted) = admitted {
-            admitted.finish(reservation.is_stored);
-            if let Err(error) = &result
-                && steps.waits.is_finishing()
-            {
-                // The spawned task may handle the error, so the attempt still succeeds.
-                let class = error.class();
-                tracing::warn!(job = %self.job_id(), step = name, class, "a step failed after the handler returned");
+        self.deliver_step(reservation, value).await
+    }
+
+    /// Runs a step's function and stores its outcome, unless the job already has that of the step or of this try.
+    pub(super) async fn try_step<T, E, Fut>(
+        &self,
+        name: &str,
+        on_error: OnError<'_>,
+        run: impl FnOnce() -> Fut,
+    ) -> Result<Tried<T>, JobError>
+    where
+        T: Serialize,
+        Fut: Future<Output = Result<T, E>>,
+        JobError: From<E>,
+    {
+        let (waits, id) = (self.steps().waits(), step_id(name));
+        let _call = self.start_call(&id)?;
+        match waits.status(&id) {
+            Some((v1::StepType::Function, v1::StepState::Failed)) => return Ok(Tried::Finished(None)),
+            // This run lacks the result of a step whose call it has dropped, so the function runs again.
+            Some((v1::StepType::Function, _)) if !self.steps().done.lock().contains_key(name) => {}
+            Some((v1::StepType::Function, _)) => return Ok(Tried::Finished(None)),
+            Some((stored, _)) => return Err(mismatch(name, stored, v1::StepType::Function)),
+            None if matches!(on_error, OnError::Retry(name) if waits.status(&step_id(name)).is_some()) => {
+                return Ok(Tried::Retry(None));
             }
+            None => {}
         }
+        waits.end_replay();
+        let admitted = self.admit(id).await?;
+        let started = Instant::now();
+        // The function is called inside the scope, because it may do work before it returns its future.
+        let running = IN_STEP_FUNCTION.scope(name.to_owned(), async move { run().await });
+        let tried = match running.await.map_err(JobError::from) {
+            Ok(value) => self.store_result(name, value, started.elapsed()).await,
+            Err(error) => self.store_error(name, error, on_error, started.elapsed()).await,
+        };
+        admitted.finish(tried.is_ok());
+        if let Err(error) = &tried
+            && waits.has_exited()
+        {
+            // The spawned task may handle the error, so the attempt still succeeds.
+            let class = error.class();
+            tracing::warn!(job = %self.job_id(), step = name, class, "a step failed after the handler returned");
+        }
+        tried
+    }
+
+    /// Returns the stored outcome of a function step on its turn. `value` is the result if this run has computed it.
+    pub(super) async fn deliver_step<T: DeserializeOwned>(
+        &self,
+        mut reservation: Reservation<'_>,
+        value: Option<T>,
+    ) -> Result<T, JobError> {
+        let (steps, name) = (self.steps(), reservation.name);
+        steps.waits.note_stored(name);
+        steps.waits.wait_for_function(name).await?;
+        let stored = steps.done.lock().get(name).cloned();
+        let result = match (value, stored) {
+            (Some(value), _) => Ok(value),
+            (None, None) => Err(self.read_failure(&step_id(name))),
+            (None, Some(stored)) => {
+                let plain = steps.codec().open_result(self.tenant(), self.kind(), stored);
+                let plain = plain.map_err(|error| encrypted(name, &error))?;
+                Ok(serde_json::from_slice(&plain).map_err(|error| unreadable(name, &error))?)
+            }
+        };
+        reservation.is_stored = true;
         result
     }
 
-    /// Returns the result that the job has stored for a function step, or an error if a wait has the name.
-    fn stored_result<T: DeserializeOwned>(&self, name: &str) -> Option<Result<T, JobError>> {
-        let steps = self.steps();
-        let known = steps.done.lock().get(name).cloned();
-        let Some(known) = known else {
-            let stored = steps.waits.step_type(&step_id(name))?;
-            return Some(Err(mismatch(name, stored, v1::StepType::Function)));
-        };
-        Some(match steps.codec().open_result(self.tenant(), self.kind(), known) {
-            Ok(plain) => serde_json::from_slice(&plain).map_err(|error| unreadable(name, &error)),
-            Err(error) => Err(encrypted(name, &error)),
-        })
-    }
-
-    async fn store_outcome<T: Serialize>(
-        &self,
-        name: &str,
-        result: Result<T, JobError>,
-        record_errors: bool,
-    ) -> Result<T, JobError> {
-        let value = match result {
-            Ok(value) => value,
-            Err(error) if record_errors && self.stop_reason().is_none() => {
-                return Err(self.store_error(name, self.snooze_if_batch_rejected(error)).await);
-            }
-            Err(error) => return Err(error),
-        };
+    async fn store_result<T: Serialize>(&self, name: &str, value: T, duration: Duration) -> Result<Tried<T>, JobError> {
         let plain = serde_json::to_vec(&value).map_err(|error| {
             let message = format!("the result of step {name:?} cannot be serialised: {error}");
             JobError::permanent(message).with_class("StepUnreadable")
         })?;
         let (steps, id) = (self.steps(), self.job_id().to_string());
         let kept = steps.codec().seal_result(self.tenant(), self.kind(), &id, plain.into());
-        self.keep_step(name, kept.clone(), None).await?;
+        self.keep_step(name, Ok(kept.clone()), duration, false).await?;
         steps.done.lock().insert(name.to_owned(), kept);
-        Ok(value)
+        Ok(Tried::Finished(Some(value)))
     }
 
-    /// Stores the error of a step's function, and returns the error that the handler receives.
-    async fn store_error(&self, name: &str, error: JobError) -> JobError {
-        let Some(mut stored) = error.to_step_error() else {
-            return error;
-        };
-        stored.message = self
-            .steps()
-            .codec()
-            .seal_error(self.tenant(), self.kind(), stored.message);
-        let filler = Bytes::from(vec![0; ERROR_FILLER_BYTES]);
-        if let Err(error) = self.keep_step(name, filler, Some(stored.clone())).await {
-            return error;
+    /// Stores the error of a step's function. Returns an error that must not be stored.
+    async fn store_error<T>(
+        &self,
+        name: &str,
+        error: JobError,
+        on_error: OnError<'_>,
+        duration: Duration,
+    ) -> Result<Tried<T>, JobError> {
+        self.steps().waits.note_function_error();
+        if matches!(on_error, OnError::Return) || self.stop_reason().is_some() {
+            return Err(error);
         }
-        self.steps().waits.merge(vec![v1::StepRecord {
-            name: name.to_owned(),
-            r#type: v1::StepType::Function.into(),
-            state: v1::StepState::Failed.into(),
-            error: Some(stored),
-            ..v1::StepRecord::default()
-        }]);
-        self.read_failure(&step_id(name)).await
+        let error = self.snooze_if_batch_rejected(error);
+        let Some(mut stored) = error.to_step_error() else {
+            return Err(error);
+        };
+        let codec = self.steps().codec();
+        stored.message = codec.seal_error(self.tenant(), self.kind(), stored.message);
+        if let (OnError::Retry(try_name), Some(delay)) = (on_error, error.retry_delay()) {
+            self.keep_step(try_name, Err(stored), duration, true).await?;
+            return Ok(Tried::Retry(delay));
+        }
+        self.keep_step(name, Err(stored), duration, false).await?;
+        Ok(Tried::Finished(None))
     }
 
-    async fn keep_step(&self, name: &str, result: Bytes, error: Option<v1::JobError>) -> Result<(), JobError> {
-        let has_error = error.is_some();
+    async fn keep_step(
+        &self,
+        name: &str,
+        outcome: Result<Bytes, v1::JobError>,
+        duration: Duration,
+        retried: bool,
+    ) -> Result<(), JobError> {
+        let waits = self.steps().waits();
+        let (result, error) = match outcome {
+            Ok(result) => (result, None),
+            Err(error) if self.has_level_6() => (Bytes::new(), Some(error)),
+            Err(error) => (vec![0; ERROR_FILLER_BYTES].into(), Some(error)),
+        };
         let message = v1::KeepStepRequest {
             job_id: self.job_id().to_string(),
             fence: self.fence(),
-            step: Some(function_result(name.to_owned(), result)),
+            step: Some(v1::Step {
+                ordered: !retried && waits.is_ordered(),
+                ..function_result(name.to_owned(), result)
+            }),
             error,
-            after_position: None,
-            duration: None,
-            retried: false,
+            after_position: self.has_level_6().then(|| waits.position()),
+            duration: duration.try_into().ok(),
+            retried,
         };
-        let failed = |error: Error| not_kept(name, has_error, &error);
+        let failed = |error: Error| not_kept(name, message.error.is_some(), &error);
         let client = self.steps().client.with_tenant(self.tenant()).map_err(failed)?;
         let call = || client.call_unless_full(rpc!(WorkerServiceClient::keep_step), message.clone());
-        Box::pin(self.call_with_capacity(call)).await.map_err(failed)
+        let response = Box::pin(self.call_with_capacity(call)).await.map_err(failed)?;
+        waits.add_function(name, message.error, response);
+        Ok(())
     }
 }
 
@@ -295,8 +346,7 @@ pub(super) fn function_result(name: String, result: Bytes) -> v1::Step {
     v1::Step {
         name,
         result,
-        position: 0,
-        ordered: false,
+        ..v1::Step::default()
     }
 }
 
@@ -307,7 +357,7 @@ fn not_kept(name: &str, has_error: bool, error: &Error) -> JobError {
     let is_filler = |reason: &Reason| reason.message.contains(&format!(" {ERROR_FILLER_BYTES} bytes"));
     let failure = match error.reason() {
         Some(reason) if reason.reason == "STEP_MISMATCH" => return JobError::retry(message).with_class("StepMismatch"),
-        Some(reason) if has_error && (is_unsupported(reason) || is_filler(reason)) => {
+        Some(reason) if has_error && (reason.is_unsupported() || is_filler(reason)) => {
             needs_upgrade(&format!("the error of step {name:?} could not be stored"))
         }
         // An invalid name or size would be rejected on every retry, each time after the step has run again, so it fails

@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::context::{Context, StopReason};
+use super::durable::Availability;
 use super::failure::JobError;
 use super::notes::Notes;
 use super::state::State;
@@ -154,6 +155,33 @@ impl TestContext {
         })
     }
 
+    /// Makes this the `on_failure` job of the job in `failed`, which has become dead with this error and its steps.
+    pub fn with_failed_job(self, failed: &TestContext, error: &JobError) -> Self {
+        let mut lease = failed.next_lease(1);
+        let is_result = |record: &v1::StepRecord| {
+            lease
+                .steps
+                .iter()
+                .any(|step| step.name == record.name && record.signal_number == 0)
+        };
+        let (results, timeline): (Vec<_>, _) = lease.timeline.into_iter().partition(is_result);
+        for step in &mut lease.steps {
+            step.position = results
+                .iter()
+                .find(|record| record.name == step.name)
+                .map_or(0, |record| record.position);
+        }
+        let failed = v1::FailedJob {
+            id: lease.id,
+            kind: lease.kind,
+            state: v1::JobState::Dead.into(),
+            error: error.to_step_error(),
+            steps: lease.steps,
+            timeline,
+        };
+        self.change(|job| job.failed_job = Some(Box::new(failed)))
+    }
+
     fn supply(self, name: String, step_type: v1::StepType, fill: impl FnOnce(&mut v1::StepRecord)) -> Self {
         let mut outcome = v1::StepRecord {
             name,
@@ -207,7 +235,8 @@ impl TestContext {
     ///
     /// A wait receives the outcome that the test supplied for its name, and supplied outcomes arrive in the order of the
     /// `with_` calls. If the handler still cannot continue, its timers complete and its waits time out without delay, in
-    /// the order in which they are due. Panics if the handler needs a wait that has neither an outcome nor a timeout.
+    /// the order in which they are due. So do the delays between the tries of a step. Panics if the handler needs a wait
+    /// that has neither an outcome nor a timeout. After a continuation, see [`Self::next_generation`].
     ///
     /// ```
     /// use std::time::Duration;
@@ -234,8 +263,8 @@ impl TestContext {
     {
         loop {
             let context = self.context();
-            let result = context.steps().waits().drive(handler(context.clone())).await;
-            let result = context.conclude(result).await;
+            let start = || handler(context.clone());
+            let result = context.drive(true, &Availability::default(), start).await;
             let Some((awaited, count)) = result.as_ref().err().and_then(JobError::suspension) else {
                 return result;
             };
@@ -263,6 +292,52 @@ impl TestContext {
             waits: Arc::clone(&self.waits),
             earlier_log: Vec::new(),
         }
+    }
+
+    /// If the handler has called [`Context::continue_with`], returns the new payload and the job's next generation, which
+    /// receives the unread signals and the supplied outcomes that remain. Panics if the payload is not a `J`.
+    pub fn next_generation<J: Job>(&self) -> Option<(J, Self)> {
+        let next = self.context().children().lock().continuation.clone()?;
+        let payload = next.payload.unwrap_or_default();
+        let json = crate::compression::decode(payload.data.clone(), payload.encoding()).unwrap_or_default();
+        let job =
+            serde_json::from_slice(&json).unwrap_or_else(|error| panic!("the new payload cannot be decoded: {error}"));
+        let mut waits = TestWaits::default();
+        waits.supplied = self.unread_records();
+        let others = self.waits.lock().supplied.clone().into_iter();
+        waits
+            .supplied
+            .extend(others.filter(|outcome| outcome.r#type() != v1::StepType::Signal));
+        let mut test = self.retry();
+        test.waits = Arc::new(Mutex::new(waits));
+        test.job = v1::LeasedJob {
+            attempt: 1,
+            generation: self.job.generation + 1,
+            steps: Vec::new(),
+            timeline: Vec::new(),
+            checkpoint: Bytes::new(),
+            ..test.job
+        };
+        Some((job, test))
+    }
+
+    /// Returns the names and payloads of the supplied signals that the handler has not received, in order.
+    pub fn unread_signals(&self) -> Vec<(String, Value)> {
+        let decode = |signal: v1::StepRecord| {
+            let payload = serde_json::from_slice(&signal.payload.unwrap_or_default().data);
+            (signal.name, payload.unwrap_or_default())
+        };
+        self.unread_records().into_iter().map(decode).collect()
+    }
+
+    fn unread_records(&self) -> Vec<v1::StepRecord> {
+        let context = self.context();
+        let waits = context.steps().waits();
+        let continuation = context.children().lock().continuation.clone();
+        let read = continuation.map_or_else(|| waits.read_signals(), |next| next.read_signals);
+        self.waits
+            .lock()
+            .unread(waits.records(), &read.unwrap_or_default().signals)
     }
 
     fn next_lease(&self, attempt: u32) -> v1::LeasedJob {

@@ -30,6 +30,19 @@ pub(super) struct TestWaits {
 }
 
 impl TestWaits {
+    /// Returns the supplied signals that are not in `read`, in order.
+    pub(super) fn unread(&self, mut timeline: Vec<v1::StepRecord>, read: &[v1::StepId]) -> Vec<v1::StepRecord> {
+        timeline.retain(|record| {
+            let is_same = |id: &v1::StepId| id.name == record.name && id.signal_number == record.signal_number;
+            record.state() == v1::StepState::Succeeded && !read.iter().any(is_same)
+        });
+        timeline.sort_by_key(|record| record.position);
+        let arrived = timeline.into_iter().chain(self.supplied.iter().cloned());
+        arrived
+            .filter(|record| record.r#type() == v1::StepType::Signal)
+            .collect()
+    }
+
     fn open(&mut self, tenant: &str, step: v1::NewStep) -> Result<v1::StepRecord> {
         self.opened += 1;
         if self.opened > STEPS_MAX {
@@ -84,14 +97,6 @@ impl TestWaits {
             record.awaited = awaited.iter().any(is_same);
         }
         let mut position = timeline.iter().map(|record| record.position).max().unwrap_or(0);
-        // A function that failed in the last run has no position yet.
-        for record in timeline
-            .iter_mut()
-            .filter(|record| record.position == 0 && !is_pending(record))
-        {
-            position += 1;
-            record.position = position;
-        }
         let completed_at = self.now.map(Into::into);
         self.supplied.retain(|outcome| {
             let receives = |record: &v1::StepRecord| record.name == outcome.name && record.r#type == outcome.r#type;
@@ -151,6 +156,8 @@ impl Interceptor for WaitInterceptor {
 
     fn respond<'a>(&'a self, tenant: &'a str, request: Message) -> BoxFuture<'a, Result<Option<Message>>> {
         let steps = match request.downcast::<v1::OpenStepsRequest>() {
+            // No step completes during a run, so a long poll has no use.
+            Ok(request) if request.steps.is_empty() => return Box::pin(std::future::ready(Ok(None))),
             Ok(request) => request.steps,
             Err(other) => return self.recorder.respond(tenant, other),
         };

@@ -18,10 +18,10 @@ use tonic::Code;
 
 use crate::fake::{Act, Cluster, Fake, WorkerStream, leased};
 
-const HOUR: Duration = Duration::from_hours(1);
+pub const HOUR: Duration = Duration::from_hours(1);
 
 #[derive(Serialize, Deserialize)]
-struct Pack(u32);
+pub struct Pack(pub u32);
 
 impl Job for Pack {
     const KIND: &'static str = "pack";
@@ -29,18 +29,18 @@ impl Job for Pack {
 }
 
 /// A worker with one handler of the kind `flow`, and its session on a fake node.
-struct Flow {
+pub struct Flow {
     /// Stops the worker when it is dropped.
     _worker: JoinSet<muster_client::Result<WorkerStats>>,
-    node: Fake,
+    pub node: Fake,
     session: WorkerStream,
     fence: u64,
     /// The log lines of the most recent attempt.
-    lines: Vec<String>,
+    pub lines: Vec<String>,
 }
 
 impl Flow {
-    async fn start<Fut>(handler: impl Fn(Context) -> Fut + Send + Sync + 'static) -> Self
+    pub async fn start<Fut>(handler: impl Fn(Context) -> Fut + Send + Sync + 'static) -> Self
     where
         Fut: Future<Output = Result<String, JobError>> + Send + 'static,
     {
@@ -60,6 +60,7 @@ impl Flow {
             .connect_lazy()
             .unwrap();
         let worker = Worker::builder(&client)
+            .concurrency(4)
             .raw_handler("flow", move |_: RawPayload, context: Context| {
                 let run = handler(context);
                 async move { run.await.map(Bytes::from) }
@@ -81,7 +82,7 @@ impl Flow {
     }
 
     /// Runs one attempt of a job that has these records.
-    async fn run(&mut self, timeline: Vec<v1::StepRecord>) -> Outcome {
+    pub async fn run(&mut self, timeline: Vec<v1::StepRecord>) -> Outcome {
         self.run_with_results(&[], timeline).await
     }
 
@@ -90,14 +91,27 @@ impl Flow {
         let result = |name: &&str| v1::Step {
             name: (*name).to_owned(),
             result: "null".into(),
-            position: 0,
-            ordered: false,
+            ..v1::Step::default()
         };
-        self.fence += 1;
-        self.lines.clear();
         let job = v1::LeasedJob {
             steps: functions.iter().map(result).collect(),
             timeline,
+            ..v1::LeasedJob::default()
+        };
+        self.run_lease(job).await
+    }
+
+    /// Runs one attempt that has the durable state and the timeout of `job`.
+    pub async fn run_lease(&mut self, job: v1::LeasedJob) -> Outcome {
+        self.fence += 1;
+        self.lines.clear();
+        let job = v1::LeasedJob {
+            steps: job.steps,
+            timeline: job.timeline,
+            feature_level: job.feature_level,
+            rechecks: job.rechecks,
+            generation: job.generation,
+            time_left: job.time_left,
             ..leased(self.fence, "flow", "")
         };
         self.session.lease(job).await;
@@ -111,17 +125,17 @@ impl Flow {
         }
     }
 
-    fn opened(&self) -> Vec<v1::OpenStepsRequest> {
+    pub fn opened(&self) -> Vec<v1::OpenStepsRequest> {
         self.node.log.lock().unwrap().opened.clone()
     }
 
-    fn kept(&self) -> Vec<v1::KeepStepRequest> {
+    pub fn kept(&self) -> Vec<v1::KeepStepRequest> {
         self.node.log.lock().unwrap().kept.clone()
     }
 }
 
 /// Returns the record of a step that succeeded at `position`, or is pending if that is 0.
-fn record(step_type: StepType, name: &str, position: u32) -> v1::StepRecord {
+pub fn record(step_type: StepType, name: &str, position: u32) -> v1::StepRecord {
     let state = if position == 0 {
         StepState::Pending
     } else {
@@ -152,7 +166,7 @@ fn dead_child(name: &str, position: u32) -> v1::StepRecord {
 }
 
 /// Describes an outcome in one line. A signal is written as its name and number.
-fn describe(outcome: Outcome) -> String {
+pub fn describe(outcome: Outcome) -> String {
     match outcome {
         Outcome::Succeeded(done) => String::from_utf8_lossy(&done.result).into_owned(),
         Outcome::Suspended(suspended) => {
@@ -171,7 +185,7 @@ fn describe(outcome: Outcome) -> String {
     }
 }
 
-fn error_message(outcome: Outcome) -> String {
+pub fn error_message(outcome: Outcome) -> String {
     let Outcome::Failed(failed) = outcome else {
         panic!("{outcome:?} is not a failure")
     };
@@ -348,7 +362,7 @@ async fn earlier_steps_of_a_joined_branch_are_no_compensation() {
 }
 
 /// Returns the record of the signal `go` with this number, whose wait was opened at `opened`.
-fn go(number: u32, opened: u32, position: u32) -> v1::StepRecord {
+pub fn go(number: u32, opened: u32, position: u32) -> v1::StepRecord {
     v1::StepRecord {
         signal_number: number,
         opened_position: opened,

@@ -1,9 +1,10 @@
 //! Tests for running durable handlers with `TestContext::run`.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use muster_client::testing::TestContext;
-use muster_client::{Context, Job, JobError, WaitFor};
+use muster_client::testing::{Recorder, TestContext};
+use muster_client::{Context, Enqueue, Job, JobError, StepOptions, WaitFor};
 use serde::{Deserialize, Serialize};
 
 const DAY: Duration = Duration::from_hours(24);
@@ -109,4 +110,119 @@ async fn direct_call_of_a_durable_handler_points_to_run() {
 async fn undecodable_stored_result_is_retryable() {
     let error = approved().with_step("ask", 7).run(fulfil).await.unwrap_err();
     assert_eq!(error, JobError::retry(error.message()).with_class("StepUnreadable"));
+}
+
+/// Runs a step that fails with these errors and then succeeds. Returns its result and the number of tries.
+async fn try_step(options: StepOptions, errors: &[JobError]) -> (Result<(), JobError>, usize) {
+    let tries = AtomicUsize::new(0);
+    let handler = async |context: Context| {
+        let function = async || {
+            context.step("nested", async || Ok::<_, JobError>(())).await?;
+            errors
+                .get(tries.fetch_add(1, Ordering::Relaxed))
+                .cloned()
+                .map_or(Ok(()), Err)
+        };
+        context.step_with("charge", options.clone(), &function).await
+    };
+    let result = TestContext::new::<Pack>().run(&handler).await;
+    (result, tries.load(Ordering::Relaxed))
+}
+
+#[tokio::test]
+async fn step_is_tried_until_it_succeeds_fails_permanently_or_has_no_attempts_left() {
+    let (options, busy) = (StepOptions::new().attempts(3), JobError::retry_after(DAY, "busy"));
+    assert_eq!(try_step(options.clone(), &vec![busy.clone(); 2]).await, (Ok(()), 3));
+    let declined = vec![busy.clone(), JobError::permanent("declined")];
+    for (errors, expected) in [(vec![busy.clone(); 3], ("busy", 3)), (declined, ("declined", 2))] {
+        let (result, tries) = try_step(options.clone(), &errors).await;
+        assert_eq!((&*result.unwrap_err().step_failure().unwrap().message, tries), expected);
+    }
+    let unchanged = try_step(StepOptions::new(), std::slice::from_ref(&busy)).await;
+    assert_eq!(unchanged, (Err(busy), 1));
+    let (invalid, tries) = try_step(StepOptions::new().attempts(101), &[]).await;
+    assert!(
+        invalid
+            .unwrap_err()
+            .message()
+            .ends_with("attempts must be from 1 to 100, got 101")
+    );
+    assert_eq!(tries, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn step_that_exceeds_its_timeout_fails() {
+    async fn hang(context: Context, options: StepOptions) -> Result<(), JobError> {
+        let function = std::future::pending::<Result<(), JobError>>;
+        context
+            .step_with("hang", options.timeout(Duration::from_secs(1)), function)
+            .await
+    }
+    let mut test = TestContext::new::<Pack>();
+    let error = test.run(|context| hang(context, StepOptions::new())).await.unwrap_err();
+    assert_eq!((error.class(), error.step_failure()), ("StepTimedOut", None));
+    let result = test
+        .retry()
+        .run(|context| hang(context, StepOptions::new().attempts(2)))
+        .await;
+    assert_eq!(result.unwrap_err().step_failure().unwrap().class, "StepTimedOut");
+}
+
+#[tokio::test]
+async fn next_generation_receives_the_unread_signals() {
+    async fn add_two(Pack(mut sum): Pack, context: Context) -> Result<u32, JobError> {
+        for _ in 0..2 {
+            sum += context.receive("add", None).await?.unwrap().json::<u32>()?;
+        }
+        if context.generation() == 0 {
+            return Err(context.continue_with(&Pack(sum)));
+        }
+        Ok(sum)
+    }
+    let mut first = (1..=5).fold(TestContext::new::<Pack>(), |test, number| {
+        test.with_signal("add", number)
+    });
+    let error = first.run(|context| add_two(Pack(0), context)).await.unwrap_err();
+    assert_eq!(error.class(), "Continued");
+    let (Pack(sum), mut second) = first.next_generation().unwrap();
+    assert_eq!(second.run(|context| add_two(Pack(sum), context)).await, Ok(10));
+    assert_eq!(second.unread_signals(), [("add".to_owned(), 5.into())]);
+}
+
+#[tokio::test]
+async fn failure_hook_reads_the_steps_of_the_failed_job() {
+    let mut order = approved().with_child_failure("large", JobError::permanent("too heavy"));
+    let error = order.run(fulfil).await.unwrap_err();
+    assert_eq!(order.context().failed_job(), None);
+    let context = TestContext::new::<Pack>().with_failed_job(&order, &error).context();
+    let failed = context.failed_job().unwrap();
+    assert_eq!(failed.error.as_ref().unwrap().class, "ChildFailed");
+    assert_eq!(failed.result("ask"), Ok(Some("mail-1".to_owned())));
+    assert_eq!(
+        (failed.result("small"), failed.result::<u32>("large")),
+        (Ok(Some(10)), Ok(None))
+    );
+}
+
+#[tokio::test]
+async fn hook_kind_receives_the_same_payload() {
+    let recorder = Recorder::new();
+    let options = Enqueue::new().compress().on_failure_kind::<Pack>();
+    recorder.client().enqueue_with(Pack(7), options).await.unwrap();
+    assert_eq!(recorder.jobs()[0].on_failure.as_ref().unwrap().decode(), Some(Pack(7)));
+}
+
+#[tokio::test]
+async fn replay_reports_only_its_latest_progress() {
+    async fn count(context: Context) -> Result<(), JobError> {
+        for done in 0..3 {
+            context.progress(done, 3, "days", "");
+            context.sleep_for(&format!("day-{done}"), DAY).await?;
+        }
+        Ok(())
+    }
+    let mut test = TestContext::new::<Pack>();
+    test.run(count).await.unwrap();
+    let reports: Vec<u64> = test.progress().iter().map(|progress| progress.done).collect();
+    assert_eq!(reports, [0, 0, 1, 1, 2, 2]);
 }

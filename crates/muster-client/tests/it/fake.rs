@@ -190,6 +190,9 @@ pub struct Log {
     pub kept: Vec<v1::KeepStepRequest>,
     /// Records that the fake node appends to its next response to a request to open waits.
     pub completed: Vec<v1::StepRecord>,
+    /// Likewise for its next response to a long poll, and to a request to store a function step.
+    pub completed_in_poll: Vec<v1::StepRecord>,
+    pub completed_with_step: Vec<v1::StepRecord>,
     pub calls: usize,
     pub tenants: HashSet<String>,
 }
@@ -548,6 +551,13 @@ impl JobService for Service {
         Err(Status::unimplemented("not scripted"))
     }
 
+    async fn signal_with_start(
+        &self,
+        _: Request<v1::SignalWithStartRequest>,
+    ) -> Result<Response<v1::SignalWithStartResponse>, Status> {
+        Err(cluster_error(Code::Unimplemented, "CALL_UNSUPPORTED", None))
+    }
+
     async fn redrive_job(&self, _: Request<v1::RedriveJobRequest>) -> Result<Response<v1::RedriveJobResponse>, Status> {
         Err(Status::unimplemented("not scripted"))
     }
@@ -574,6 +584,7 @@ impl ClusterService for Service {
         Ok(Response::new(v1::GetStatusResponse {
             leader_id,
             members,
+            version: "0.4.0".into(),
             ..v1::GetStatusResponse::default()
         }))
     }
@@ -691,11 +702,17 @@ impl WorkerService for Service {
 
     async fn keep_step(&self, request: Request<v1::KeepStepRequest>) -> Result<Response<v1::KeepStepResponse>, Status> {
         self.call().await?;
-        self.log.lock().unwrap().kept.push(request.into_inner());
-        Ok(Response::new(v1::KeepStepResponse {
-            position: 0,
-            steps: Vec::new(),
-        }))
+        let mut log = self.log.lock().unwrap();
+        log.kept.push(request.into_inner());
+        let steps = std::mem::take(&mut log.completed_with_step);
+        Ok(Response::new(v1::KeepStepResponse { position: 0, steps }))
+    }
+
+    async fn amend_suspensions(
+        &self,
+        _: Request<v1::AmendSuspensionsRequest>,
+    ) -> Result<Response<v1::AmendSuspensionsResponse>, Status> {
+        Err(Status::unimplemented("not scripted"))
     }
 
     async fn open_steps(
@@ -707,6 +724,9 @@ impl WorkerService for Service {
         let mut steps: Vec<v1::StepRecord> = request.steps.iter().map(pending_record).collect();
         let mut log = self.log.lock().unwrap();
         steps.append(&mut log.completed);
+        if request.wait.is_some() {
+            steps.append(&mut log.completed_in_poll);
+        }
         log.opened.push(request);
         Ok(Response::new(v1::OpenStepsResponse { steps }))
     }

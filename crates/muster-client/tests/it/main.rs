@@ -3,6 +3,7 @@
 
 mod calls;
 mod durable;
+mod durable_driver;
 mod durable_kit;
 mod durable_stops;
 mod fake;

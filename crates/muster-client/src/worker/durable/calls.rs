@@ -8,8 +8,8 @@ use muster_proto::v1;
 use muster_proto::v1::new_step::Wait;
 
 use super::handle::{Decode, StepHandle, child_result, message};
-use super::suspension::SignalReservation;
 use super::timeline::step_id;
+use super::waits::SignalReservation;
 use crate::duration::{duration_to_proto, optional};
 use crate::error::Result;
 use crate::events::{ReceivedEvent, WaitFor};
@@ -88,9 +88,10 @@ fn timeout_to_proto(timeout: Option<Duration>) -> Result<Option<prost_types::Dur
 /// Each step needs a name that is unique within the job, of at most 128 bytes. Signals have their own namespace. A wait
 /// lasts at most 3,650 days.
 ///
-/// Run concurrent branches with `tokio::join!` or `join_all`. The worker does not wait for a branch that is doing
-/// asynchronous work outside a step, or that is between two steps in a spawned task. Blocking handlers, group handlers
-/// and the functions of steps cannot wait. `docs/guides/durable-functions.md` is the guide.
+/// Every run receives the outcomes of its steps one at a time, in the order in which the cluster recorded them, so
+/// concurrent branches can use `join!`, `select!` and the combinators of `futures`. If a branch may still be busy outside
+/// a step, the suspension is provisional, and the job runs again later to let that branch continue. Blocking handlers,
+/// group handlers and the functions of steps cannot wait. `docs/guides/durable-functions.md` is the guide.
 ///
 /// ```
 /// use std::time::Duration;
@@ -180,9 +181,8 @@ impl Context {
                 timeout: timeout_to_proto(timeout)?,
             }))
         };
-        self.open_wait(&id, v1::StepType::Signal, wait).await?;
-        let opened = waits.timeline(|timeline| timeline.satisfied_at(std::slice::from_ref(&id), 0));
-        waits.take_turn(opened).await;
+        self.open_wait(&id, v1::StepType::Signal, true, wait).await?;
+        waits.until_released(vec![id.clone()], 0).await?;
         reservation.keep();
         Ok(StepHandle::new(self, id.clone(), message))
     }
@@ -204,14 +204,16 @@ impl Context {
     /// Like [`Self::start`], but for a child that has options, is detached, or has no Rust type.
     pub async fn start_with<T>(&self, name: &str, child: ChildJob<T>) -> Result<StepHandle<T>, JobError> {
         let ChildJob { job, detach, decode } = child;
+        let arguments_digest = self.check_child_arguments(name, &job.spec);
         let wait = move || {
             let job: NewJob = *job;
+            self.check_failure_hook(&job.spec)?;
             let call = job.spec.id.clone();
             let job = Some(job.into_sealed_spec(self.steps().codec(), self.tenant(), &call)?);
             Ok(Wait::Child(v1::ChildStep {
                 job,
                 detach,
-                arguments_digest: 0,
+                arguments_digest,
             }))
         };
         self.open_named(name, v1::StepType::Child, wait, decode).await
@@ -240,7 +242,7 @@ impl Context {
     ) -> Result<StepHandle<T>, JobError> {
         let mut reservation = self.steps().reserve(name)?;
         let id = step_id(name);
-        let opened = self.open_wait(&id, step_type, wait).await;
+        let opened = self.open_wait(&id, step_type, true, wait).await;
         reservation.is_stored = opened.is_ok();
         opened.map(|()| StepHandle::new(self, id, decode))
     }

@@ -16,6 +16,10 @@ impl CheckpointGuard {
         self.has_resumed = true;
     }
 
+    pub(super) fn has_resumed(&self) -> bool {
+        self.has_resumed
+    }
+
     pub(super) fn note_signal(&mut self, name: &str) {
         self.signal = self.has_resumed.then(|| name.to_owned());
     }

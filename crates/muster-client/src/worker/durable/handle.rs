@@ -150,8 +150,7 @@ impl Context {
     ///
     /// The other steps stay open. A wait for a signal that loses the race is returned again by the next
     /// [`Self::listen`] or [`Self::receive`] for that name, and a wait for an event passes its event on to the next wait
-    /// for it. Use this method instead of `tokio::select!` or `tokio::time::timeout`, whose outcomes
-    /// a replay does not repeat.
+    /// for it. Race against a timer instead of using `tokio::time::timeout`, whose outcome a replay does not repeat.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -188,15 +187,11 @@ impl Context {
     }
 
     /// Returns the error for a function step that was stored as failed.
-    pub(in crate::worker) async fn read_failure(&self, id: &v1::StepId) -> JobError {
-        let waits = self.steps().waits();
-        let position = waits.timeline(|timeline| timeline.satisfied_at(std::slice::from_ref(id), 1));
-        // A failure of this run has no position, and follows every stored outcome.
-        waits.take_turn(if position == 0 { u32::MAX } else { position }).await;
+    pub(in crate::worker) fn read_failure(&self, id: &v1::StepId) -> JobError {
         self.failure_of(self.decrypted(self.mark_read(id)))
     }
 
-    fn mark_read(&self, id: &v1::StepId) -> v1::StepRecord {
+    pub(super) fn mark_read(&self, id: &v1::StepId) -> v1::StepRecord {
         let read = self.steps().waits().timeline(|timeline| timeline.read(id));
         let (record, is_first) = read.unwrap_or_default();
         if is_first && record.r#type() != v1::StepType::Function {

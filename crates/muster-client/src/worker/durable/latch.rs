@@ -29,9 +29,19 @@ impl StopLatch {
         self.is_observed = true;
     }
 
+    pub(super) fn is_stopped(&self) -> bool {
+        self.reason.is_some()
+    }
+
+    /// Returns true if the stop applies to new steps and to the waits that the handler awaits.
+    pub(super) fn interrupts_waits(&self) -> bool {
+        self.reason
+            .is_some_and(|reason| reason != StopReason::Cancel || !self.is_observed)
+    }
+
     /// Returns the error for a new step that must not start.
     pub(super) fn reject(&mut self, id: &v1::StepId) -> Option<JobError> {
-        if self.reason? == StopReason::Cancel && self.is_observed {
+        if !self.interrupts_waits() {
             return None;
         }
         self.fail(id);
@@ -59,10 +69,15 @@ impl StopLatch {
 
     /// Returns the error that replaces the handler's result or suspension.
     pub(super) fn outcome(&self) -> Option<JobError> {
-        Some(match self.reason.filter(|_| !self.unfinished.is_empty())? {
-            StopReason::Cancel => JobError::cancelled().with_message("the job was cancelled"),
-            StopReason::LeaseLost => JobError::preempted().with_message("the job's lease was lost"),
-            StopReason::Shutdown => JobError::preempted().with_message("the worker is shutting down"),
-        })
+        (!self.unfinished.is_empty()).then(|| self.error())
+    }
+
+    /// Returns the error of a step that the stop has reached.
+    pub(super) fn error(&self) -> JobError {
+        match self.reason {
+            Some(StopReason::Cancel) => JobError::cancelled().with_message("the job was cancelled"),
+            Some(StopReason::LeaseLost) => JobError::preempted().with_message("the job's lease was lost"),
+            _ => JobError::preempted().with_message("the worker is shutting down"),
+        }
     }
 }

@@ -2,17 +2,32 @@
 
 mod calls;
 mod checkpoints;
+mod continuation;
+mod decision;
+mod digest;
+mod driver;
+mod failed_job;
+mod gaps;
 mod handle;
 mod latch;
+mod linger;
+mod long_poll;
 mod open;
-mod order;
+mod probe;
+mod receivers;
+mod retries;
 mod stops;
-mod suspension;
 mod timeline;
+mod waiters;
+mod waits;
 
 pub use calls::ChildJob;
 pub(super) use checkpoints::CheckpointGuard;
+pub(super) use driver::Availability;
+pub use failed_job::FailedJob;
 pub use handle::{AnyStep, ChildFailed, StepFailed, StepHandle};
-pub(super) use open::{is_unsupported, mismatch, needs_upgrade};
-pub(super) use suspension::{IN_STEP_FUNCTION, Waits};
+pub(super) use linger::{Linger, Suspension};
+pub(super) use open::{mismatch, needs_upgrade};
+pub use retries::StepOptions;
 pub(super) use timeline::step_id;
+pub(super) use waits::{IN_STEP_FUNCTION, Waits};

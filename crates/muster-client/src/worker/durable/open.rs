@@ -8,7 +8,7 @@ use muster_proto::v1::worker_service_client::WorkerServiceClient;
 use tonic::Code;
 
 use crate::connection::rpc::rpc;
-use crate::error::{Error, Reason, Result};
+use crate::error::{Error, Result};
 use crate::worker::context::Context;
 use crate::worker::failure::JobError;
 
@@ -17,18 +17,20 @@ const POSTPONE_DEFAULT: Duration = Duration::from_secs(5);
 const POSTPONE_MIN: Duration = Duration::from_secs(1);
 
 impl Context {
-    /// Opens a wait unless the job already has it. `wait` is called only for a new wait.
+    /// Opens a wait unless the job already has it. `wait` is called only for a new wait. `is_replayed` is false if later
+    /// runs may skip the call.
     pub(super) async fn open_wait(
         &self,
         id: &v1::StepId,
         step_type: v1::StepType,
+        is_replayed: bool,
         wait: impl FnOnce() -> Result<Wait>,
     ) -> Result<(), JobError> {
         let waits = self.steps().waits();
         waits.check_may_wait()?;
-        let call = waits.begin_call()?;
+        let mut call = self.start_call(id)?;
         let is_unopened_signal = waits.timeline(|timeline| timeline.is_unopened_signal(id));
-        match self.steps().step_type(id) {
+        match waits.status(id).map(|(stored, _)| stored) {
             // The cluster must record when the handler reached the signal, because a redrive from that signal discards
             // the steps after this position.
             Some(_) if is_unopened_signal => {}
@@ -40,13 +42,14 @@ impl Context {
         let steps = vec![v1::NewStep {
             name: id.name.clone(),
             wait: Some(wait().map_err(|error| not_opened(&id.name, &error))?),
-            ordered: false,
+            ordered: is_replayed && waits.is_ordered(),
         }];
+        call.start_opening();
         let opened = Box::pin(self.open_steps(steps)).await;
         admitted.finish(opened.is_ok());
         let error = match opened {
             Ok(records) => {
-                waits.merge(records);
+                waits.change(|state| state.merge(records));
                 waits.timeline(|timeline| timeline.mark_signal_opened(id));
                 return Ok(());
             }
@@ -63,9 +66,9 @@ impl Context {
             job_id: self.job_id().to_string(),
             fence: self.fence(),
             steps,
-            after_position: self.steps().waits().timeline(|timeline| timeline.position()),
+            after_position: self.steps().waits().position(),
+            with_functions: self.has_level_6(),
             wait: None,
-            with_functions: false,
         };
         let client = self.steps().client().with_tenant(self.tenant())?;
         // The jobs that fill a quota may need this worker's slot, so the handler must not wait for the quota.
@@ -94,20 +97,17 @@ fn postponement(name: &str, error: &Error) -> Option<JobError> {
 fn not_opened(name: &str, error: &Error) -> JobError {
     let message = format!("step {name:?} could not be opened: {error}");
     let failure = match error.reason() {
-        Some(reason) if is_unsupported(reason) => needs_upgrade(&message),
+        // This client detected that the cluster would ignore an option, and its message names the release.
+        Some(reason) if reason.field.as_deref() == Some("on_failure") && reason.code == Code::Unimplemented => {
+            JobError::retry(message)
+        }
+        Some(reason) if reason.is_unsupported() => needs_upgrade(&message),
         Some(reason) if reason.reason == "STEP_MISMATCH" => return JobError::retry(message).with_class("StepMismatch"),
         Some(reason) if reason.code != Code::InvalidArgument && reason.reason != "DEADLOCK" => JobError::retry(message),
         // Every later attempt would send the same invalid request.
         _ => JobError::permanent(message),
     };
     failure.with_class("StepNotKept")
-}
-
-/// Returns true if the node's release or the cluster's feature level is too old for the request. The latter has no
-/// reason of its own, but its message names the command that raises the level.
-pub(in crate::worker) fn is_unsupported(reason: &Reason) -> bool {
-    reason.code == Code::Unimplemented
-        || (reason.code == Code::InvalidArgument && reason.message.contains("muster cluster upgrade"))
 }
 
 /// Returns the retryable error for a cluster that does not support durable functions yet.

@@ -1,12 +1,9 @@
 //! Applies the stop latch to new steps and to the handler's result.
 
-use std::time::Duration;
-
 use muster_proto::v1;
 
 use super::latch::StopLatch;
-use super::suspension::{IN_STEP_FUNCTION, Waits};
-use crate::worker::capacity::REPORT_TIME;
+use super::waits::{InFlight, Waits, is_in_step_function};
 use crate::worker::context::Context;
 use crate::worker::failure::JobError;
 
@@ -35,10 +32,22 @@ impl Drop for Admitted<'_> {
 }
 
 impl Context {
-    /// Fails if a stop request prevents this new step from starting.
+    /// Starts a step call, unless the attempt has been suspended.
+    pub(in crate::worker) fn start_call(&self, id: &v1::StepId) -> Result<InFlight<'_>, JobError> {
+        let call = self.steps().waits().begin_call(id.clone())?;
+        if call.is_overtaken {
+            let message = format!("step {:?} was called after a later outcome had been delivered", id.name);
+            self.warn("ReplayOrderChanged", &message);
+        }
+        Ok(call)
+    }
+
+    /// Fails if a stop request or a continuation prevents this new step from starting.
     pub(in crate::worker) async fn admit(&self, id: v1::StepId) -> Result<Admitted<'_>, JobError> {
         let waits = self.steps().waits();
-        if let Some(error) = waits.latch(|latch| latch.reject(&id)) {
+        let is_continuing = waits.lock().is_continuing && !is_in_step_function();
+        let continuation = is_continuing.then(JobError::continued);
+        if let Some(error) = continuation.or_else(|| waits.latch(|latch| latch.reject(&id))) {
             // A loop that retries the step must not block the runtime.
             tokio::task::yield_now().await;
             return Err(error);
@@ -48,30 +57,20 @@ impl Context {
 
     /// Records that the handler can see a cancellation. A step's function does not count, because it may ignore it.
     pub(in crate::worker) fn observe_stop(&self) {
-        if IN_STEP_FUNCTION.try_with(|_| ()).is_err() {
+        if !is_in_step_function() {
             self.steps().waits().latch(StopLatch::observe);
         }
     }
 
-    /// Converts the handler's result to that of the attempt. A success first waits for the steps of spawned tasks.
-    pub(in crate::worker) async fn conclude<T>(&self, result: Result<T, JobError>) -> Result<T, JobError> {
-        let waits = self.steps().waits();
-        if waits.calls() == 0 || result.as_ref().is_err_and(|error| error.suspension().is_none()) {
+    /// Replaces a success, suspension or continuation if a stop has left a step unfinished.
+    pub(super) fn conclude<T>(&self, result: Result<T, JobError>) -> Result<T, JobError> {
+        if result
+            .as_ref()
+            .is_err_and(|error| error.suspension().is_none() && !error.is_continuation())
+        {
             return result;
         }
-        if result.is_ok() && waits.has_calls_in_flight() {
-            // Boxed, so that the tasks of other jobs stay small.
-            Box::pin(self.finish_spawned_steps()).await;
-        }
-        let stop = waits.latch(|latch| latch.outcome());
+        let stop = self.steps().waits().latch(|latch| latch.outcome());
         stop.map_or(result, Err)
-    }
-
-    async fn finish_spawned_steps(&self) {
-        let limit = self.time_left().unwrap_or(Duration::MAX).saturating_sub(REPORT_TIME);
-        let finished = tokio::time::timeout(limit, self.steps().waits().finish_calls()).await;
-        if finished.is_err() {
-            tracing::warn!(job = %self.job_id(), "abandoning an unawaited step, because the attempt is about to time out");
-        }
     }
 }

@@ -1,16 +1,22 @@
-//! An attempt's view of its job's waits, signals and failed steps.
+//! An attempt's view of its job's steps and signals.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use muster_proto::v1;
+
+use super::gaps::Gaps;
 
 /// The step records that an attempt has received. Its completed waits are always a prefix of the job's order of
 /// completion, so every replay of a race has the same winner.
 #[derive(Debug, Default)]
 pub(super) struct Timeline {
     entries: HashMap<v1::StepId, Entry>,
-    /// The greatest position among the records.
+    /// The greatest position of a completion that the cluster has reported.
     position: u32,
+    /// The greatest known position, including those of openings and those that this run has assigned.
+    horizon: u32,
+    pub(super) gaps: Gaps,
+    has_signals: bool,
     signals: HashMap<String, SignalNumbers>,
     /// For each event name and key, the wait that lost a race since the handler last read such an event.
     lost_event_waits: HashMap<(String, String), String>,
@@ -49,17 +55,34 @@ fn is_complete(record: &v1::StepRecord) -> bool {
     record.state() != v1::StepState::Pending
 }
 
+fn function_record(name: &str, position: u32) -> v1::StepRecord {
+    v1::StepRecord {
+        name: name.to_owned(),
+        r#type: v1::StepType::Function.into(),
+        state: v1::StepState::Succeeded.into(),
+        position,
+        ..v1::StepRecord::default()
+    }
+}
+
 fn topic(record: &v1::StepRecord) -> (String, String) {
     (record.event.clone(), record.event_key.clone())
 }
 
 impl Timeline {
-    pub(super) fn new(records: Vec<v1::StepRecord>) -> Self {
+    pub(super) fn new(functions: &[v1::Step], records: Vec<v1::StepRecord>) -> Self {
         let mut timeline = Self::default();
         for record in records {
             let is_new = record.awaited;
             timeline.is_replaying |= is_new;
             timeline.insert(record, is_new);
+        }
+        for function in functions {
+            let record = v1::StepRecord {
+                ordered: function.ordered,
+                ..function_record(&function.name, function.position)
+            };
+            timeline.insert(record, false);
         }
         timeline
     }
@@ -70,11 +93,19 @@ impl Timeline {
             name: record.name.clone(),
             signal_number: record.signal_number,
         };
-        if self.is_complete(&id) {
+        let turn = record.position.max(record.opened_position);
+        self.position = self.position.max(record.position);
+        self.horizon = self.horizon.max(turn);
+        self.has_signals |= record.signal_number != 0;
+        if let Some(known) = self.entries.get_mut(&id).filter(|known| is_complete(&known.record)) {
+            // A signal can complete before its wait is opened.
+            known.record.opened_position = known.record.opened_position.max(record.opened_position);
             return false;
         }
-        self.position = self.position.max(record.position);
         let completes = is_complete(&record);
+        if completes && record.ordered {
+            self.gaps.add_completed(turn, id.clone());
+        }
         let entry = Entry {
             record,
             is_new,
@@ -83,8 +114,39 @@ impl Timeline {
         self.entries.insert(id, entry).is_some() && completes
     }
 
+    /// Records the outcome of a function that this run has stored. A `position` of 0 follows all known positions.
+    pub(super) fn set_function(&mut self, name: &str, position: u32, error: Option<v1::JobError>) {
+        let mut record = function_record(name, if position == 0 { self.horizon + 1 } else { position });
+        self.horizon = self.horizon.max(record.position);
+        if error.is_some() {
+            record.set_state(v1::StepState::Failed);
+            record.error = error;
+        }
+        let entry = Entry {
+            record,
+            is_new: true,
+            is_read: false,
+        };
+        self.entries.insert(step_id(name), entry);
+    }
+
     pub(super) fn position(&self) -> u32 {
         self.position
+    }
+
+    pub(super) fn horizon(&self) -> u32 {
+        self.horizon
+    }
+
+    pub(super) fn read_signals(&self) -> Option<v1::ReadSignals> {
+        let is_received = |id: &v1::StepId, entry: &Entry| {
+            id.signal_number != 0 && entry.is_read && entry.record.state() != v1::StepState::TimedOut
+        };
+        self.has_signals.then(|| {
+            let received = self.entries.iter().filter(|(id, entry)| is_received(id, entry));
+            let signals = received.map(|(id, _)| id.clone()).collect();
+            v1::ReadSignals { signals }
+        })
     }
 
     pub(super) fn get(&self, id: &v1::StepId) -> Option<&v1::StepRecord> {

@@ -1,5 +1,7 @@
 //! Decides which leased jobs start, and hands back those that must not start on this worker.
 
+use std::sync::atomic::Ordering;
+
 use tokio::time::Instant;
 
 use super::{Attempt, Pool};
@@ -19,6 +21,11 @@ impl Pool {
     /// job is skipped until the handler of its earlier attempt has stopped.
     pub(super) fn start_waiting(&mut self) {
         self.queue_waiting();
+        let has_free_slot = self.busy < self.slots && self.start_order.is_empty() && !self.is_paused();
+        self.launcher
+            .availability
+            .has_free_slot
+            .store(has_free_slot, Ordering::Relaxed);
         self.launcher.spawn_queued();
     }
 
@@ -91,8 +98,10 @@ impl Pool {
         handler.is_some_and(|handler| handler.group.is_some()) && !context.is_in_call()
     }
 
-    /// Hands back to the cluster all leased jobs whose handlers have not started.
+    /// Hands back to the cluster all leased jobs whose handlers have not started, and makes the handlers that
+    /// only wait for steps suspend their jobs.
     pub(in crate::worker) fn return_waiting(&mut self) {
+        self.launcher.availability.shutdown.cancel();
         for fence in self.fences(|attempt| attempt.state == State::Confirming && attempt.abort_unstarted()) {
             self.finish(fence, None);
         }

@@ -121,9 +121,18 @@ fn report_bytes(report: &v1::AttemptReport) -> usize {
     /// The maximum encoded size of a step's name and number.
     const STEP_ID_BYTES: usize = 144;
     let details = |error: Option<&v1::JobError>| error.map_or(0, |error| error.details.len());
+    let children = |jobs: &[v1::JobSpec]| jobs.iter().map(spec_bytes).sum::<usize>();
+    let signals = |read: Option<&v1::ReadSignals>| read.map_or(0, |read| STEP_ID_BYTES * read.signals.len());
     match &report.outcome {
         Some(Outcome::Succeeded(succeeded)) => {
-            REPORT_OVERHEAD + succeeded.result.len() + succeeded.children.iter().map(spec_bytes).sum::<usize>()
+            REPORT_OVERHEAD
+                + succeeded.result.len()
+                + children(&succeeded.children)
+                + signals(succeeded.read_signals.as_ref())
+        }
+        Some(Outcome::Continued(next)) => {
+            let payload = next.payload.as_ref().map_or(0, |payload| payload.data.len());
+            REPORT_OVERHEAD + payload + children(&next.children) + signals(next.read_signals.as_ref())
         }
         Some(Outcome::Failed(failed)) => {
             REPORT_OVERHEAD + details(failed.error.as_ref()) + STEP_ID_BYTES * failed.failed_steps.len()
@@ -382,7 +391,7 @@ impl Pool {
                 add(&self.counters.failed);
                 journal::child_job_rejected(context);
             }
-            Some(Outcome::Succeeded(_) | Outcome::Continued(_)) => add(&self.counters.succeeded),
+            Some(Outcome::Succeeded(_)) => add(&self.counters.succeeded),
             Some(Outcome::Failed(_)) => {
                 add(&self.counters.failed);
                 if ack.state() == v1::JobState::Dead {
@@ -392,6 +401,7 @@ impl Pool {
             Some(Outcome::Snoozed(_)) => add(&self.counters.snoozed),
             Some(Outcome::Throttled(_)) => add(&self.counters.throttled),
             Some(Outcome::Suspended(_)) => add(&self.counters.suspended),
+            Some(Outcome::Continued(_)) => add(&self.counters.continued),
             Some(Outcome::Cancelled(_)) => add(&self.counters.cancelled),
             Some(Outcome::Preempted(_)) => add(&self.counters.preempted),
             None => {}
@@ -447,12 +457,17 @@ impl Pool {
 
 /// Converts a handler's result to the outcome of its attempt.
 fn outcome_of(context: &Context, result: Result<Bytes, JobError>) -> Outcome {
+    if result.as_ref().is_err_and(JobError::is_continuation)
+        && let Some(next) = context.children().lock().take_continuation()
+    {
+        return Outcome::Continued(next);
+    }
     match (result, context.stop_reason()) {
         (Ok(result), _) => Outcome::Succeeded(v1::Succeeded {
             result,
             result_json: None,
             children: std::mem::take(&mut context.children().lock().jobs),
-            read_signals: None,
+            read_signals: context.steps().waits().read_signals(),
         }),
         (Err(_), Some(StopReason::Cancel)) => Outcome::Cancelled(v1::AttemptCancelled {}),
         (Err(error), Some(StopReason::Shutdown)) if error.suspension().is_none() => {

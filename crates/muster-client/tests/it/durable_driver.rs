@@ -1,0 +1,279 @@
+//! Tests for the driver of durable functions at feature level 6, against a fake node.
+
+use std::future::{pending, ready};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use futures::future::{join_all, try_join_all};
+use futures::stream::{FuturesUnordered, TryStreamExt};
+use muster_client::{Context, JobError, RawJob, StepOptions};
+use muster_proto::v1;
+use muster_proto::v1::StepType;
+use muster_proto::v1::attempt_report::Outcome;
+
+use crate::durable::{Flow, HOUR, Pack, describe, error_message, go, record};
+
+fn lease(timeline: Vec<v1::StepRecord>) -> v1::LeasedJob {
+    v1::LeasedJob {
+        feature_level: 6,
+        timeline,
+        ..v1::LeasedJob::default()
+    }
+}
+
+/// Returns a lease with these ordered function steps, which completed in this order.
+fn lease_with_functions(names: &[&str]) -> v1::LeasedJob {
+    let step = |(name, position): (&&str, u32)| v1::Step {
+        name: (*name).to_owned(),
+        result: "null".into(),
+        position,
+        ordered: true,
+    };
+    v1::LeasedJob {
+        steps: names.iter().zip(1..).map(step).collect(),
+        ..lease(Vec::new())
+    }
+}
+
+fn suspended(outcome: Outcome) -> v1::Suspended {
+    let Outcome::Suspended(suspended) = outcome else {
+        panic!("{outcome:?} is not a suspension")
+    };
+    suspended
+}
+
+async fn step(context: &Context, name: &str) -> Result<(), JobError> {
+    context.step(name, || ready(Ok::<(), JobError>(()))).await
+}
+
+async fn wait_with(context: Context, construct: &str) -> Result<String, JobError> {
+    let nap = async |name: &str| {
+        step(&context, &format!("before-{name}")).await?;
+        context.sleep_for(name, HOUR).await
+    };
+    match construct {
+        "sequence" => nap("a").await?,
+        "try_join" => tokio::try_join!(nap("a"), nap("b")).map(drop)?,
+        "try_join_all" => try_join_all(["a", "b"].map(nap)).await.map(drop)?,
+        "select" => tokio::select! {
+            result = nap("a") => result?,
+            _ = context.cancelled() => {}
+        },
+        "unordered" => FuturesUnordered::from_iter(["a", "b"].map(nap)).try_collect().await?,
+        "plain sleep" => tokio::join!(nap("a"), tokio::time::sleep(HOUR)).0?,
+        "joined task" => {
+            let context = context.clone();
+            tokio::spawn(async move { context.sleep_for("a", HOUR).await }).await??;
+        }
+        "task with context" => {
+            let other = context.clone();
+            tokio::spawn(async move {
+                pending::<()>().await;
+                step(&other, "b").await
+            });
+            nap("a").await?;
+        }
+        _ => {
+            tokio::spawn(pending::<()>());
+            nap("a").await?;
+        }
+    }
+    Ok(String::new())
+}
+
+#[tokio::test]
+async fn suspension_is_final_only_if_the_handler_is_known_to_be_idle() {
+    let idle = ["sequence", "try_join", "try_join_all", "select", "unrelated task"];
+    let busy = ["unordered", "plain sleep", "joined task", "task with context"];
+    for construct in idle.into_iter().chain(busy) {
+        let mut flow = Flow::start(move |context| wait_with(context, construct)).await;
+        let report = suspended(flow.run_lease(lease(Vec::new())).await);
+        let recheck = report.recheck_after.map(|delay| delay.seconds);
+        assert_eq!(recheck, busy.contains(&construct).then_some(1), "{construct}");
+        assert_eq!(report.busy.is_empty(), recheck.is_none(), "{construct}");
+        let below_level_6 = suspended(flow.run(Vec::new()).await);
+        assert_eq!(below_level_6.recheck_after, None, "{construct}");
+    }
+}
+
+async fn ask_after(context: Context, delay: Duration) -> Result<String, JobError> {
+    let ask = async {
+        tokio::time::sleep(delay).await;
+        step(&context, "ask").await
+    };
+    tokio::try_join!(context.receive("go", None), ask)?;
+    Ok("answered".to_owned())
+}
+
+#[tokio::test]
+async fn recheck_lets_a_busy_branch_send_its_request() {
+    let mut flow = Flow::start(|context| ask_after(context, Duration::from_millis(200))).await;
+    // The response to the long poll is empty, and the signal arrives with the response for the stored step.
+    flow.node.log.lock().unwrap().completed_with_step = vec![go(1, 1, 3)];
+    let recheck = v1::LeasedJob {
+        rechecks: 6,
+        ..lease(vec![go(1, 1, 0)])
+    };
+    assert_eq!(describe(flow.run_lease(recheck).await), "answered");
+    assert!(
+        flow.opened()
+            .iter()
+            .all(|poll| poll.steps.is_empty() && poll.wait.is_some())
+    );
+}
+
+#[tokio::test]
+async fn recheck_that_lingers_until_its_timeout_is_final() {
+    let mut flow = Flow::start(|context| ask_after(context, HOUR)).await;
+    let recheck = v1::LeasedJob {
+        rechecks: 6,
+        time_left: Duration::from_millis(100).try_into().ok(),
+        ..lease(vec![go(1, 1, 0)])
+    };
+    let report = suspended(flow.run_lease(recheck).await);
+    assert!(report.recheck_after.is_none() && !report.busy.is_empty(), "{report:?}");
+}
+
+#[tokio::test]
+async fn replay_builds_a_list_in_the_original_order_of_completion() {
+    async fn collect(context: Context) -> Result<String, JobError> {
+        let order = Mutex::new(Vec::new());
+        let branch = async |(name, milliseconds)| {
+            tokio::time::sleep(Duration::from_millis(milliseconds)).await;
+            step(&context, name).await.unwrap();
+            order.lock().unwrap().push(name);
+        };
+        join_all([("a", 0), ("b", 0), ("c", 30)].map(branch)).await;
+        Ok(order.into_inner().unwrap().join(" "))
+    }
+    let mut flow = Flow::start(collect).await;
+    let outcome = flow.run_lease(lease_with_functions(&["c", "b", "a"])).await;
+    assert_eq!(describe(outcome), "c b a");
+    assert!(flow.lines.is_empty());
+}
+
+#[tokio::test]
+async fn reordered_steps_cause_a_warning_even_during_a_replay() {
+    async fn reordered(context: Context) -> Result<String, JobError> {
+        step(&context, "b").await?;
+        step(&context, "a").await?;
+        context.sleep_for("nap", HOUR).await?;
+        Ok("done".to_owned())
+    }
+    let mut flow = Flow::start(reordered).await;
+    let mut job = lease_with_functions(&["a", "b"]);
+    job.timeline.push(v1::StepRecord {
+        awaited: true,
+        ..record(StepType::Timer, "nap", 4)
+    });
+    assert_eq!(describe(flow.run_lease(job).await), "done");
+    assert!(matches!(&flow.lines[..], [line] if line.starts_with(r#"ReplayOrderChanged: step "a""#)));
+}
+
+#[tokio::test]
+async fn quick_child_completes_without_a_suspension_and_changed_arguments_cause_a_warning() {
+    async fn pack(context: Context) -> Result<String, JobError> {
+        let size = if context.fence() < 3 { 1 } else { 2 };
+        Ok(context.call("box", Pack(size)).await?.to_string())
+    }
+    let mut flow = Flow::start(pack).await;
+    let mut packed = v1::StepRecord {
+        result: "7".into(),
+        ..record(StepType::Child, "box", 2)
+    };
+    flow.node.log.lock().unwrap().completed_in_poll = vec![packed.clone()];
+    assert_eq!(describe(flow.run_lease(lease(Vec::new())).await), "7");
+    let Some(v1::new_step::Wait::Child(child)) = flow.opened()[0].steps[0].wait.clone() else {
+        panic!("no child was started")
+    };
+    // The first 8 bytes of the SHA-256 of `1`.
+    assert_eq!(child.arguments_digest, 0x6b86_b273_ff34_fce1);
+    packed.arguments_digest = child.arguments_digest;
+    for warnings in [0, 1] {
+        assert_eq!(describe(flow.run_lease(lease(vec![packed.clone()])).await), "7");
+        let changed = flow
+            .lines
+            .iter()
+            .filter(|line| line.starts_with("ChildArgumentsChanged"));
+        assert_eq!(changed.count(), warnings);
+    }
+}
+
+#[tokio::test]
+async fn failed_try_is_stored_and_followed_by_a_timer() {
+    async fn charge(context: Context) -> Result<String, JobError> {
+        let busy = || ready(Err(JobError::retry_after(HOUR, "busy")));
+        context.step_with("charge", StepOptions::new().attempts(2), busy).await
+    }
+    let mut flow = Flow::start(charge).await;
+    let report = suspended(flow.run_lease(lease(Vec::new())).await);
+    let (kept, timer) = (flow.kept().remove(0), flow.opened().remove(0).steps.remove(0));
+    let (id, stored) = (&kept.job_id, kept.step.unwrap());
+    assert_eq!(stored.name, format!("charge~1~{}", &id[id.len() - 8..]));
+    assert!(kept.retried && kept.duration.is_some() && !stored.ordered && !timer.ordered);
+    assert_eq!(report.steps[0].name, format!("{}~wait", stored.name));
+    assert!(matches!(timer.wait, Some(v1::new_step::Wait::Timer(timer)) if timer.delay.unwrap().seconds == 3_600));
+}
+
+#[tokio::test]
+async fn report_lists_only_the_signals_that_the_handler_received() {
+    async fn entity(context: Context) -> Result<String, JobError> {
+        context.receive("go", None).await?;
+        if context.generation() == 0 {
+            context.enqueue_on_success(&Pack(1))?;
+            let _swallowed = context.continue_with_raw(RawJob::new("flow", "next"));
+            context.receive("go", None).await?;
+        }
+        Ok(String::new())
+    }
+    let numbers = |read: Option<v1::ReadSignals>| -> Vec<u32> {
+        read.unwrap().signals.iter().map(|id| id.signal_number).collect()
+    };
+    let mut flow = Flow::start(entity).await;
+    let job = lease(vec![go(1, 3, 1), go(2, 4, 2)]);
+    let Outcome::Continued(next) = flow.run_lease(job.clone()).await else {
+        panic!("the job did not continue")
+    };
+    assert_eq!(
+        (&next.payload.unwrap().data[..], next.children.len()),
+        (&b"next"[..], 1)
+    );
+    assert_eq!(numbers(next.read_signals), [1]);
+    let Outcome::Succeeded(done) = flow.run_lease(v1::LeasedJob { generation: 1, ..job }).await else {
+        panic!("the job did not succeed")
+    };
+    assert_eq!(numbers(done.read_signals), [1]);
+}
+
+#[tokio::test]
+async fn new_features_name_the_upgrade_below_level_6() {
+    fn use_feature(context: &Context) -> Result<String, JobError> {
+        if context.fence() == 1 {
+            return Err(context.continue_with_raw(RawJob::new("flow", "")));
+        }
+        let options = muster_client::Enqueue::new().on_failure_kind::<Pack>();
+        context.enqueue_on_success_with(muster_client::NewJob::typed(&Pack(1), options)?)?;
+        Ok(String::new())
+    }
+    let mut flow = Flow::start(|context| ready(use_feature(&context))).await;
+    for _ in 0..2 {
+        let outcome = flow.run(Vec::new()).await;
+        assert!(describe(outcome.clone()).starts_with("retry"));
+        assert!(error_message(outcome).contains("muster cluster upgrade"));
+    }
+    let client = muster_client::Client::builder()
+        .addresses([flow.node.address.clone()])
+        .connect_lazy()
+        .unwrap();
+    let options = muster_client::Enqueue::new().unique("box");
+    let hooked = client
+        .enqueue_with(Pack(1), options.clone().on_failure_kind::<Pack>())
+        .await;
+    let signalled = client
+        .signal_with_start(Pack(1), options, muster_client::Signal::new("go"))
+        .await;
+    for error in [hooked.unwrap_err(), signalled.unwrap_err()] {
+        assert!(error.to_string().contains("muster cluster upgrade"), "{error}");
+    }
+    assert!(flow.node.frames().is_empty());
+}
