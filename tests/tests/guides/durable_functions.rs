@@ -1,12 +1,14 @@
 //! Examples of durable functions.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Result;
 use muster_client::testing::TestContext;
-use muster_client::{Context, JobError, JobState, Signal};
+use muster_client::{Context, Enqueue, Job, JobError, JobState, Signal, StepOptions};
 use serde_json::json;
+use tokio::sync::mpsc;
 
 use crate::{MINUTE, start};
 
@@ -15,8 +17,52 @@ job!(Hold {}, "order.hold", bool);
 job!(Plan { city: String }, "trip.plan", Vec<String>);
 job!(Book { item: String, city: String }, "trip.book", String);
 job!(Cancel { booking: String }, "trip.cancel", ());
-job!(TotalWords { texts: Vec<String> }, "text.total", usize);
-job!(CountWords { text: String }, "text.count", usize);
+job!(TotalWords { files: Vec<String> }, "text.total", usize);
+job!(CountWords { file: String }, "text.count", usize);
+job!(Refund { order: u64 }, "order.refund", ());
+job!(Likes { post: u64, count: u64 }, "post.likes", ());
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Fulfil {
+    order: u64,
+}
+
+struct Payments {
+    refunds: mpsc::UnboundedSender<String>,
+}
+
+impl Payments {
+    async fn refund_if_charged(&self, key: String) -> Result<(), JobError> {
+        self.refunds.send(key).unwrap();
+        Ok(())
+    }
+}
+
+struct Mailer {
+    sent: mpsc::UnboundedSender<String>,
+}
+
+impl Mailer {
+    async fn send(&self, text: String) -> Result<(), JobError> {
+        self.sent.send(text).unwrap();
+        Ok(())
+    }
+}
+
+async fn charge(_order: u64, _key: String) -> Result<(), JobError> {
+    Ok(())
+}
+
+async fn ship(order: u64) -> Result<String, JobError> {
+    static IS_BUSY: AtomicBool = AtomicBool::new(true);
+    if order == 18 {
+        return Err(JobError::permanent("unknown address"));
+    }
+    if IS_BUSY.swap(false, Ordering::Relaxed) {
+        return Err(JobError::retry_after(Duration::from_secs(1), "busy"));
+    }
+    Ok("parcel-1".into())
+}
 
 #[derive(serde::Deserialize)]
 struct Approval {
@@ -72,11 +118,42 @@ async fn plan(job: Plan, ctx: Context) -> Result<Vec<String>, JobError> {
 
 async fn total_words(job: TotalWords, ctx: Context) -> Result<usize, JobError> {
     let mut children = Vec::new();
-    for (index, text) in job.texts.into_iter().enumerate() {
-        let name = format!("count-{index}");
-        children.push(ctx.start(&name, CountWords { text }).await?);
+    for file in job.files {
+        let name = format!("count-{file}");
+        children.push(ctx.start(&name, CountWords { file }).await?);
     }
     Ok(ctx.gather(&children).await?.iter().sum())
+}
+
+async fn fulfil(job: Fulfil, ctx: Context) -> Result<String, JobError> {
+    let key = format!("order-{}", job.order);
+    ctx.step("charge", || charge(job.order, key)).await?;
+    ctx.step_with("ship", StepOptions::new().attempts(5), || ship(job.order)).await
+}
+
+impl Job for Fulfil {
+    const KIND: &'static str = "order.fulfil";
+    type Output = String;
+
+    fn options() -> Enqueue {
+        Enqueue::new().on_failure_kind::<Refund>()
+    }
+}
+
+async fn refund(job: Refund, ctx: Context) -> Result<(), JobError> {
+    ctx.state::<Payments>()?.refund_if_charged(format!("order-{}", job.order)).await
+}
+
+async fn likes(mut job: Likes, ctx: Context) -> Result<(), JobError> {
+    for _ in 0..50 {
+        if ctx.receive("like", Some(Duration::from_hours(1))).await?.is_none() {
+            let mailer = ctx.state::<Mailer>()?;
+            let text = format!("Post {} has {} new likes", job.post, job.count);
+            return ctx.step("notify", || mailer.send(text)).await;
+        }
+        job.count += 1;
+    }
+    Err(ctx.continue_with(&job))
 }
 
 #[tokio::test]
@@ -122,11 +199,43 @@ async fn saga() -> Result<()> {
 
 #[tokio::test]
 async fn fan_out() -> Result<()> {
-    let count = async |job: CountWords, _| Ok(job.text.split(' ').count());
+    let count = async |job: CountWords, _| Ok(if job.file == "a.txt" { 3 } else { 2 });
     let (_server, client) =
         start(|worker| worker.handler(total_words).handler(count)).await?;
-    let texts = vec!["jobs can wait".into(), "no worker".into()];
-    assert_eq!(client.enqueue(TotalWords { texts }).await?.wait(MINUTE).await?, 5);
+    let files = vec!["a.txt".into(), "b.txt".into()];
+    assert_eq!(client.enqueue(TotalWords { files }).await?.wait(MINUTE).await?, 5);
+    Ok(())
+}
+
+#[tokio::test]
+async fn step_retries_and_failure_hook() -> Result<()> {
+    let (refunds, mut refunded) = mpsc::unbounded_channel();
+    let (server, client) =
+        start(|worker| worker.state(Payments { refunds }).handler(fulfil).handler(refund))
+            .await?;
+    let shipped = client.enqueue(Fulfil { order: 17 }).await?;
+    server.advance(MINUTE).await?;
+    assert_eq!(shipped.wait(MINUTE).await?, "parcel-1");
+    client.enqueue(Fulfil { order: 18 }).await?;
+    let key = tokio::time::timeout(MINUTE, refunded.recv()).await?;
+    assert_eq!(key.as_deref(), Some("order-18"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn entity() -> Result<()> {
+    let (sent, mut inbox) = mpsc::unbounded_channel();
+    let (server, client) =
+        start(|worker| worker.state(Mailer { sent }).handler(likes)).await?;
+    let post = 17;
+    for user in (0..51).chain([0]) {
+        let options = Enqueue::new().unique(format!("post:{post}"));
+        let like = Signal::new("like").id(format!("user-{user}"));
+        client.signal_with_start(Likes { post, count: 0 }, options, like).await?;
+    }
+    server.advance(Duration::from_hours(2)).await?;
+    let text = tokio::time::timeout(MINUTE, inbox.recv()).await?;
+    assert_eq!(text.as_deref(), Some("Post 17 has 51 new likes"));
     Ok(())
 }
 

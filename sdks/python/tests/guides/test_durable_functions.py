@@ -8,7 +8,8 @@ import muster
 from muster import testing
 
 app = muster.App()
-mailer, agency = Mock(), Mock()
+mailer, agency, payments, carrier = Mock(), Mock(), Mock(), Mock()
+FILES = {"a.txt": "jobs can wait", "b.txt": "no worker"}
 
 
 @app.job("expense.review")
@@ -57,18 +58,41 @@ def plan(city: str) -> list[str]:
 
 
 @app.job("text.count")
-def count_words(text: str) -> int:
-    return len(text.split())
+def count_words(file: str) -> int:
+    return len(FILES[file].split())
 
 
 @app.job("text.total")
-def total_words(texts: list[str]) -> int:
+def total_words(files: list[str]) -> int:
     job = muster.current()
     children = [
-        job.start(f"count-{index}", count_words.prepare(text=text))
-        for index, text in enumerate(texts)
+        job.start(f"count-{file}", count_words.prepare(file=file)) for file in files
     ]
     return sum(job.gather(children))
+
+
+@app.job("order.refund")
+def refund(order: int) -> None:
+    payments.refund_if_charged(key=f"order-{order}")
+
+
+@app.job("order.fulfil", on_failure=refund)
+def fulfil(order: int) -> str:
+    job = muster.current()
+    job.step("charge", lambda: payments.charge(order, key=f"order-{order}"))
+    return job.step("ship", lambda: carrier.ship(order), attempts=5)
+
+
+@app.job("post.likes")
+def likes(post: int, count: int) -> None:
+    job = muster.current()
+    for _ in range(50):
+        if job.receive("like", timeout="1h") is None:
+            break
+        count += 1
+    else:
+        job.continue_with(post=post, count=count)
+    job.step("notify", lambda: mailer.send(f"Post {post} has {count} new likes"))
 
 
 @pytest.fixture
@@ -100,7 +124,27 @@ def test_saga(server):
 
 
 def test_fan_out(server):
-    assert total_words.enqueue(texts=["jobs can wait", "no worker"]).result("1m") == 5
+    assert total_words.enqueue(files=["a.txt", "b.txt"]).result("1m") == 5
+
+
+def test_step_retries_and_failure_hook(server):
+    payments.charge.return_value = None
+    unknown = muster.Permanent("unknown address")
+    carrier.ship.side_effect = [OSError("busy"), "parcel-1", unknown]
+    shipped = fulfil.enqueue(order=17)
+    server.advance("1m")
+    assert shipped.result("1m") == "parcel-1"
+    app.handle(fulfil.enqueue(order=18).wait("1m").on_failure).result("1m")
+    payments.refund_if_charged.assert_called_once_with(key="order-18")
+
+
+def test_entity(server):
+    post = 17
+    for user in [*range(51), 0]:
+        start = likes.using(unique=muster.Unique(f"post:{post}")).prepare(post, count=0)
+        app.signal_with_start(start, "like", signal_id=f"user-{user}")
+    server.advance("2h")
+    mailer.send.assert_called_with("Post 17 has 51 new likes")
 
 
 def test_without_a_server():

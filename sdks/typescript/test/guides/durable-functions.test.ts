@@ -10,15 +10,30 @@ const hold = defineJob<{ order: number }, boolean>("order.hold");
 const plan = defineJob<{ city: string }, string[]>("trip.plan");
 const book = defineJob<{ item: string; city: string }, string>("trip.book");
 const cancel = defineJob<{ booking: string }>("trip.cancel");
-const totalWords = defineJob<{ texts: string[] }, number>("text.total");
-const countWords = defineJob<{ text: string }, number>("text.count");
+const totalWords = defineJob<{ files: string[] }, number>("text.total");
+const countWords = defineJob<{ file: string }, number>("text.count");
+const likes = defineJob<{ post: number; count: number }>("post.likes");
 
-const mailer = { send: async (_text: string) => {} };
+const sent: string[] = [];
+const mailer = { send: async (text: string) => void sent.push(text) };
+const refunded: string[] = [];
+const payments = {
+  charge: async (_order: number, _options: { key: string }) => {},
+  refundIfCharged: async ({ key }: { key: string }) => void refunded.push(key),
+};
+let shipments = 0;
+const carrier = {
+  async ship(order: number) {
+    if (order === 18) throw new Permanent("Unknown address");
+    if (++shipments === 1) throw new Error("Busy");
+    return "parcel-1";
+  },
+};
 const cancelled: string[] = [];
 const muster = new Muster();
 const worker = muster
   .worker()
-  .handle(countWords, ({ text }) => text.split(" ").length)
+  .handle(countWords, ({ file }) => (file === "a.txt" ? 3 : 2))
   .handle(cancel, ({ booking }) => cancelled.push(booking))
   .handle(book, ({ item, city }) => {
     if (item === "car" && city === "Atlantis") throw new Permanent("Sold out");
@@ -54,12 +69,35 @@ worker.handle(plan, async ({ city }, job) => {
   return bookings;
 });
 
-worker.handle(totalWords, async ({ texts }, job) => {
-  const children = texts.map((text, index) =>
-    job.start(`count-${index}`, countWords, { text }),
+worker.handle(totalWords, async ({ files }, job) => {
+  const children = files.map((file) =>
+    job.start(`count-${file}`, countWords, { file }),
   );
   const counts = await job.gather(children);
   return counts.reduce((sum, count) => sum + count, 0);
+});
+
+const refund = defineJob<{ order: number }>("order.refund");
+const fulfil = defineJob<{ order: number }, string>("order.fulfil", {
+  onFailure: refund,
+});
+
+worker.handle(refund, ({ order }) =>
+  payments.refundIfCharged({ key: `order-${order}` }),
+);
+
+worker.handle(fulfil, async ({ order }, job) => {
+  await job.step("charge", () => payments.charge(order, { key: `order-${order}` }));
+  return job.step("ship", () => carrier.ship(order), { attempts: 5 });
+});
+
+worker.handle(likes, async ({ post, count }, job) => {
+  let received = 0;
+  while (await job.receive("like", { timeout: "1h" })) {
+    count++;
+    if (++received === 50) return job.continueWith({ post, count });
+  }
+  await job.step("notify", () => mailer.send(`Post ${post} has ${count} new likes`));
 });
 
 function example(name: string, run: (server: TestServer) => Promise<void>) {
@@ -96,10 +134,28 @@ example("saga", async () => {
 });
 
 example("fan-out", async () => {
-  const job = await muster.enqueue(totalWords, {
-    texts: ["jobs can wait", "no worker"],
-  });
+  const job = await muster.enqueue(totalWords, { files: ["a.txt", "b.txt"] });
   assert.equal(await job.result(), 5);
+});
+
+example("step retries and failure hook", async (server) => {
+  const shipped = await muster.enqueue(fulfil, { order: 17 });
+  await server.advance("1m");
+  assert.equal(await shipped.result(), "parcel-1");
+  const { onFailure } = await (await muster.enqueue(fulfil, { order: 18 })).wait();
+  assert.ok(onFailure);
+  await muster.job(onFailure).result();
+  assert.deepEqual(refunded, ["order-18"]);
+});
+
+example("entity", async (server) => {
+  const post = 17;
+  for (const user of [...Array(51).keys(), 0]) {
+    const start = likes.with({ post, count: 0 }, { unique: { key: `post:${post}` } });
+    await muster.signalWithStart(start, "like", null, { id: `user-${user}` });
+  }
+  await server.advance("2h");
+  assert.equal(sent.at(-1), "Post 17 has 51 new likes");
 });
 
 test("race", async () => {
