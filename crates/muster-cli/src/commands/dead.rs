@@ -70,6 +70,9 @@ pub struct Redrive {
     /// Apply this JSON merge patch (RFC 7396) to each payload: its fields replace existing ones, and null removes a field
     #[arg(long, value_name = "JSON", value_parser = json_object)]
     merge: Option<String>,
+    /// Also redrive the jobs whose --on-failure job may have undone their steps, and keep those steps
+    #[arg(long)]
+    keep_steps: bool,
     /// Only count the matching jobs
     #[arg(long)]
     dry_run: bool,
@@ -164,7 +167,7 @@ async fn redrive(run: &Run, args: Redrive) -> Result<(), Failure> {
         payload: payload.map(|payload| (payload.payload, payload.content_type)),
         merge_json: args.merge,
     };
-    let started = run.client.start_redrive(&redrive).await;
+    let started = start(run, &redrive, args.keep_steps).await;
     let id = started.map_err(|error| {
         Failure::new("redrive the group", error)
             .if_unknown("check `muster dead redrives`; it is safe to retry the command")
@@ -181,6 +184,15 @@ async fn redrive(run: &Run, args: Redrive) -> Result<(), Failure> {
     report_skipped(run, &redrive);
     report_missing(run, &redrive, count);
     Ok(())
+}
+
+/// Starts a bulk redrive and returns its id.
+pub(super) async fn start(run: &Run, redrive: &NewRedrive, keep_steps: bool) -> muster_client::Result<String> {
+    if keep_steps {
+        run.client.start_redrive_keeping_steps(redrive).await
+    } else {
+        run.client.start_redrive(redrive).await
+    }
 }
 
 /// Warns if a completed redrive has visited fewer jobs than were counted before it started.
@@ -327,6 +339,10 @@ async fn groups(run: &Run) -> Result<(), Failure> {
     let value = found.groups.iter().map(group_json).collect::<Value>();
     let rows = found.groups.iter().map(|group| row(group, now)).collect();
     run.output.rows(value, &GROUPS, rows);
+    if found.groups.iter().any(|group| group.children) {
+        run.output
+            .remark("groups marked (children) passed their failures to their parents, so bulk redrives skip them");
+    }
     if found.more_groups > 0 {
         let (groups, jobs) = (human::count(found.more_groups), human::count(found.more_jobs));
         run.output
@@ -340,12 +356,13 @@ async fn groups(run: &Run) -> Result<(), Failure> {
 }
 
 fn row(group: &DeadGroup, now: SystemTime) -> Vec<String> {
+    let children = if group.children { " (children)" } else { "" };
     vec![
         group.id.clone(),
         human::count(group.jobs),
         human::relative(group.first_at, now),
         human::relative(group.last_at, now),
-        group.kind.clone(),
+        format!("{}{children}", group.kind),
         human::shorten(&group.failure.to_string(), ERROR_CHARS),
     ]
 }
@@ -357,6 +374,7 @@ fn group_json(group: &DeadGroup) -> Value {
         "first_at": group.first_at.and_then(json::rfc3339),
         "last_at": group.last_at.and_then(json::rfc3339),
         "kind": group.kind,
+        "children": group.children,
         "error": { "class": group.failure.class, "message": group.failure.message },
         "common_message": group.common_message,
         "last_job_id": group.last_job,

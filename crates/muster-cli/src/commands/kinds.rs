@@ -106,27 +106,41 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Get { kind } => {
             let failed = |error| Failure::new(format!("get kind {kind:?}"), error);
             let found = run.client.get_kind(&kind).await.map_err(failed)?;
+            let retains_steps = run.client.kind_retains_steps(&kind).await.map_err(failed)?;
             let pauses = Pauses::fetch(run, "kind", found.paused).await;
             let more = [
                 ("paused", pauses.text(&kind)),
                 ("note", found.note.clone()),
-                ("defaults", defaults::text(&found.defaults)),
+                ("defaults", defaults::full_text(&found.defaults, retains_steps)),
             ];
             let page = table::settings(&kinds::KINDS, kinds::row(&found), more);
-            run.output.text(pauses.json(&kind, kinds::json(&found)), &page);
+            let mut value = kinds::json(&found);
+            value["defaults"] = defaults::full_json(&found.defaults, retains_steps);
+            run.output.text(pauses.json(&kind, value), &page);
             names::warn_if_unused(run, LimitLevel::Kind, &kind).await;
         }
-        Verb::Set { kind, defaults } => {
-            let (set, clear) = defaults.split();
-            let action = format!("set the defaults of kind {kind:?}");
-            let defaults = run.client.set_kind_defaults(&kind, &set, &clear).await;
-            let defaults = defaults.map_err(|error| retryable_failure(action, error))?;
-            let text = defaults::summary(&format!("kind {kind}"), &defaults);
-            run.output
-                .text(json!({ "name": kind, "defaults": defaults::json(&defaults) }), &text);
-            names::warn_if_unused(run, LimitLevel::Kind, &kind).await;
-        }
+        Verb::Set { kind, defaults } => set_defaults(run, &kind, *defaults).await?,
     }
+    Ok(())
+}
+
+async fn set_defaults(run: &Run, kind: &str, args: DefaultsArgs) -> Result<(), Failure> {
+    let sets_retain_steps = args.sets_retain_steps();
+    let (set, clear) = args.split();
+    let failed = |error| retryable_failure(format!("set the defaults of kind {kind:?}"), error);
+    let defaults = run.client.set_kind_defaults(kind, &set, &clear).await.map_err(failed)?;
+    let retains_steps = if sets_retain_steps {
+        let failed = |error| retryable_failure(format!("set --retain-steps for kind {kind:?}"), error);
+        run.client.retain_kind_steps(kind).await.map_err(failed)?;
+        true
+    } else {
+        let failed = |error| Failure::new(format!("read the new defaults of kind {kind:?}"), error);
+        run.client.kind_retains_steps(kind).await.map_err(failed)?
+    };
+    let value = json!({ "name": kind, "defaults": defaults::full_json(&defaults, retains_steps) });
+    let text = defaults::summary(&format!("kind {kind}"), &defaults, retains_steps);
+    run.output.text(value, &text);
+    names::warn_if_unused(run, LimitLevel::Kind, kind).await;
     Ok(())
 }
 

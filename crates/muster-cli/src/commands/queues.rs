@@ -135,27 +135,21 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Get { queue } => {
             let failed = |error| Failure::new(format!("get queue {queue:?}"), error);
             let found = run.client.get_queue(&queue).await.map_err(failed)?;
+            let retains_steps = run.client.queue_retains_steps(&queue).await.map_err(failed)?;
             let pauses = Pauses::fetch(run, "queue", found.paused).await;
             let more = [
                 ("paused", pauses.text(&queue)),
                 ("unroutable", found.unroutable.to_string()),
                 ("note", found.note.clone()),
-                ("defaults", defaults::text(&found.defaults)),
+                ("defaults", defaults::full_text(&found.defaults, retains_steps)),
             ];
             let page = table::settings(&queues::HEADINGS, queues::row(&found), more);
-            run.output.text(pauses.json(&queue, queues::json(&found)), &page);
+            let mut value = queues::json(&found);
+            value["defaults"] = defaults::full_json(&found.defaults, retains_steps);
+            run.output.text(pauses.json(&queue, value), &page);
             names::warn_if_unused(run, LimitLevel::Queue, &queue).await;
         }
-        Verb::Set { queue, defaults } => {
-            let (set, clear) = defaults.split();
-            let action = format!("set the defaults of queue {queue:?}");
-            let defaults = run.client.set_queue_defaults(&queue, &set, &clear).await;
-            let defaults = defaults.map_err(|error| retryable_failure(action, error))?;
-            let text = defaults::summary(&format!("queue {queue}"), &defaults);
-            run.output
-                .text(json!({ "name": queue, "defaults": defaults::json(&defaults) }), &text);
-            names::warn_if_unused(run, LimitLevel::Queue, &queue).await;
-        }
+        Verb::Set { queue, defaults } => set_defaults(run, &queue, *defaults).await?,
         Verb::Held { queue } => {
             let action = format!("list the held ordering keys of queue {queue:?}");
             let orders = run
@@ -183,6 +177,30 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             );
         }
     }
+    Ok(())
+}
+
+async fn set_defaults(run: &Run, queue: &str, args: DefaultsArgs) -> Result<(), Failure> {
+    let sets_retain_steps = args.sets_retain_steps();
+    let (set, clear) = args.split();
+    let failed = |error| retryable_failure(format!("set the defaults of queue {queue:?}"), error);
+    let defaults = run
+        .client
+        .set_queue_defaults(queue, &set, &clear)
+        .await
+        .map_err(failed)?;
+    let retains_steps = if sets_retain_steps {
+        let failed = |error| retryable_failure(format!("set --retain-steps for queue {queue:?}"), error);
+        run.client.retain_queue_steps(queue).await.map_err(failed)?;
+        true
+    } else {
+        let failed = |error| Failure::new(format!("read the new defaults of queue {queue:?}"), error);
+        run.client.queue_retains_steps(queue).await.map_err(failed)?
+    };
+    let value = json!({ "name": queue, "defaults": defaults::full_json(&defaults, retains_steps) });
+    let text = defaults::summary(&format!("queue {queue}"), &defaults, retains_steps);
+    run.output.text(value, &text);
+    names::warn_if_unused(run, LimitLevel::Queue, queue).await;
     Ok(())
 }
 

@@ -73,6 +73,7 @@ fn valid_command_lines_parse() {
         "dead discard --group other --dry-run",
         "dead redrive --group other --rate 50/s --limit 10 --no-wait",
         "dead redrive --group 0123456789abcdef --merge {} -o json",
+        "dead redrive --group other --keep-steps",
         "dead redrives -o json",
         "dead stop 0123456789abcdef",
         "kind pause mail --note bug",

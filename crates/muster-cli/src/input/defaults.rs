@@ -65,6 +65,9 @@ pub struct DefaultsArgs {
     /// What to do if another job holds the unique key: reject, return-existing, replace, debounce or supersede
     #[arg(long, value_name = "POLICY", value_parser = or_none(unique::on_conflict))]
     on_conflict: Option<Setting<OnConflict>>,
+    /// Retain the results of a job's steps and the payloads of its signals after it has succeeded
+    #[arg(long, value_name = "true|none", value_parser = or_none(only_true))]
+    retain_steps: Option<Setting<()>>,
 }
 
 fn or_none<T>(
@@ -93,7 +96,18 @@ fn priority(text: &str) -> Result<Priority, String> {
     text.parse().map_err(|error: muster_client::Error| error.to_string())
 }
 
+fn only_true(text: &str) -> Result<(), String> {
+    (text == "true")
+        .then_some(())
+        .ok_or_else(|| format!("expected true, but got {text:?}"))
+}
+
 impl DefaultsArgs {
+    /// Returns whether to set the default `retain_steps`, which needs a separate call because [`JobDefaults`] lacks it.
+    pub(crate) fn sets_retain_steps(&self) -> bool {
+        self.retain_steps == Some(Setting::To(()))
+    }
+
     /// Returns the defaults to set, and the options whose defaults are to be removed.
     pub(crate) fn split(self) -> (JobDefaults, Vec<JobOption>) {
         let mut clear = Vec::new();
@@ -112,6 +126,7 @@ impl DefaultsArgs {
             unique_until: pick(self.unique_until, JobOption::UniqueUntil, &mut clear),
             on_conflict: pick(self.on_conflict, JobOption::OnConflict, &mut clear),
         };
+        pick(self.retain_steps, JobOption::RetainSteps, &mut clear);
         (set, clear)
     }
 }
@@ -165,12 +180,26 @@ pub(crate) fn text(defaults: &JobDefaults) -> String {
     given.collect::<Vec<_>>().join(", ")
 }
 
+/// Like [`text`], but includes the default `retain_steps`.
+pub(crate) fn full_text(defaults: &JobDefaults, retains_steps: bool) -> String {
+    match text(defaults) {
+        others if !retains_steps => others,
+        others if others.is_empty() => "retain-steps true".to_owned(),
+        others => format!("{others}, retain-steps true"),
+    }
+}
+
 /// Formats the default job options of a queue or kind as JSON. Returns `null` if there are none.
 pub(crate) fn json(defaults: &JobDefaults) -> Value {
-    if *defaults == JobDefaults::default() {
+    full_json(defaults, false)
+}
+
+/// Like [`json()`], but includes the default `retain_steps` if it is set.
+pub(crate) fn full_json(defaults: &JobDefaults, retains_steps: bool) -> Value {
+    if *defaults == JobDefaults::default() && !retains_steps {
         return Value::Null;
     }
-    json!({
+    let mut value = json!({
         "max_attempts": defaults.max_attempts,
         "max_crashes": defaults.max_crashes,
         "backoff": defaults.backoff.map(backoff::json),
@@ -184,12 +213,16 @@ pub(crate) fn json(defaults: &JobDefaults) -> Value {
         "preferred_labels": defaults.preferred_labels,
         "unique_until": defaults.unique_until.map(unique::show_until),
         "on_conflict": defaults.on_conflict.map(OnConflict::as_str),
-    })
+    });
+    if retains_steps {
+        value["retain_steps"] = json!(true);
+    }
+    value
 }
 
 /// Describes all defaults of the queue or kind `what`, as confirmation after a change.
-pub(crate) fn summary(what: &str, defaults: &JobDefaults) -> String {
-    match text(defaults) {
+pub(crate) fn summary(what: &str, defaults: &JobDefaults, retains_steps: bool) -> String {
+    match full_text(defaults, retains_steps) {
         none if none.is_empty() => format!("{what} has no defaults"),
         some => format!("defaults of {what}: {some}"),
     }
@@ -219,7 +252,7 @@ mod tests {
         let expected = "max-attempts 5, attempt-timeout 2h, priority low, require gpu=a100";
         assert_eq!(text(&set), expected);
         assert_eq!(
-            summary("queue mail", &set),
+            summary("queue mail", &set, false),
             format!("defaults of queue mail: {expected}")
         );
         assert_eq!(json(&set)["attempt_timeout_ms"], 7_200_000);

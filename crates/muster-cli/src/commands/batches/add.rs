@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::commands::Run;
 use crate::commands::batches;
-use crate::commands::jobs::enqueue::{EnqueueArgs, template};
+use crate::commands::jobs::enqueue::{EnqueueArgs, hook_with_payload_of, template};
 use crate::failure::Failure;
 use crate::output::human;
 
@@ -84,6 +84,7 @@ fn payloads(text: &str) -> Result<Vec<(u64, &str)>, String> {
 pub(crate) async fn run(run: &Run, mut args: AddArgs) -> Result<(), Failure> {
     // Job ids are derived from this id and the line, so a retry adds only the missing jobs.
     let (batch, first) = (args.into, args.job.id.take().unwrap_or_default());
+    let hook = args.job.failure_hook_sharing_payload();
     let (job, options) = template(args.job)?;
     let unreadable = |why: String| Failure::usage(format!("read {}", args.payloads.display()), why);
     let text = read(&args.payloads).map_err(|error| unreadable(error.to_string()))?;
@@ -96,7 +97,11 @@ pub(crate) async fn run(run: &Run, mut args: AddArgs) -> Result<(), Failure> {
                 content_type: "application/json".to_owned(),
                 ..job.clone()
             };
-            (job, options.clone().batch(batch).id(first.plus(*number)))
+            let mut options = options.clone().batch(batch).id(first.plus(*number));
+            if let Some((kind, hook_options)) = &hook {
+                options = options.on_failure_raw(hook_with_payload_of(&job, kind), hook_options.clone());
+            }
+            (job, options)
         });
         let requests: Vec<_> = requests.collect();
         let outcomes = run.client.enqueue_many_raw(requests).await;

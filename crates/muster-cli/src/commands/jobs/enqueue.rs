@@ -106,6 +106,12 @@ pub struct EnqueueArgs {
     /// Payload of the --on-cancel job, in the same form as --payload [default: none]
     #[arg(long, value_name = "JSON|@FILE", requires = "on_cancel")]
     on_cancel_payload: Option<String>,
+    /// Job kind to enqueue if this job becomes dead or expires, or is cancelled without --on-cancel
+    #[arg(long, value_name = "KIND")]
+    on_failure: Option<String>,
+    /// Payload of the --on-failure job, in the same form as --payload [default: this job's payload]
+    #[arg(long, value_name = "JSON|@FILE", requires = "on_failure")]
+    on_failure_payload: Option<String>,
     /// Whether later jobs with the same ordering key continue (skip-dead) or wait (strict) if this job becomes dead
     #[arg(long, requires = "ordering_key", value_name = "POLICY", value_parser = parse::ordering, default_value = "skip-dead")]
     ordering: OrderingPolicy,
@@ -121,12 +127,25 @@ pub struct EnqueueArgs {
     wait: bool,
 }
 
+impl EnqueueArgs {
+    pub(super) fn reads_standard_input(&self) -> bool {
+        self.payload.as_deref() == Some("-")
+    }
+
+    /// Returns the kind and options of the `on_failure` job if it receives the payload of the job that it belongs to.
+    pub(in crate::commands) fn failure_hook_sharing_payload(&self) -> Option<(String, Enqueue)> {
+        let kind = self.on_failure.clone().filter(|_| self.on_failure_payload.is_none())?;
+        Some((kind, Enqueue::new().queue(self.queue.clone())))
+    }
+}
+
 pub(super) async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure> {
     // Generate the id here, so that the user can retry with the same id if the outcome is unknown.
     let id = args.id.unwrap_or_default();
     let wait_for_end = args.wait;
     let action = format!("enqueue a job of kind {:?}", args.kind);
-    let (job, options) = build_job(id, args)?;
+    let (job, options) = build_job(args)?;
+    let options = options.id(id);
     let enqueued = run.client.enqueue_raw(job, options).await.map_err(|error| {
         Failure::new(action, error)
             .if_unknown(format!(
@@ -171,30 +190,50 @@ pub(super) async fn enqueue(run: &Run, args: EnqueueArgs) -> Result<(), Failure>
     wait::require_success(action, id, job.state, job.failure)
 }
 
-/// Builds a job from the options of `muster job enqueue`, for use in a schedule, workflow, batch or event rule. Rejects
-/// `--id` and `--wait`, because the schedule or other owner assigns the id and no caller waits for the job.
+/// Builds a job from the options of `muster job enqueue`, for use in a schedule, workflow, batch, event rule or signal.
+/// Rejects `--id` and `--wait`, because the schedule or other owner assigns the id and no caller waits for the job.
 pub(in crate::commands) fn template(args: EnqueueArgs) -> Result<(RawJob, Enqueue), Failure> {
     if args.id.is_some() || args.wait {
         let message = "--id and --wait apply only to `muster job enqueue`";
         return Err(Failure::usage("read the job options", message));
     }
-    build_job(JobId::default(), args)
+    build_job(args)
 }
 
-fn build_job(id: JobId, args: EnqueueArgs) -> Result<(RawJob, Enqueue), Failure> {
+fn build_job(args: EnqueueArgs) -> Result<(RawJob, Enqueue), Failure> {
     let mut job = payload::read(&args.kind, args.payload.as_deref(), args.content_type.clone())?;
     job.schema_version = args.schema_version;
-    let Some(kind) = &args.on_cancel else {
-        return Ok((job, options(id, args)));
-    };
-    let next = payload::read(kind, args.on_cancel_payload.as_deref(), None)?;
-    let on_cancel_options = Enqueue::new().queue(args.queue.clone());
-    Ok((job, options(id, args).on_cancel_raw(next, on_cancel_options)))
+    let hooks = hooks(&job, &args)?;
+    Ok((job, add_options(hooks, args)))
 }
 
-fn options(id: JobId, args: EnqueueArgs) -> Enqueue {
+/// Returns options that contain only the `on_cancel` and `on_failure` jobs of `job`.
+fn hooks(job: &RawJob, args: &EnqueueArgs) -> Result<Enqueue, Failure> {
+    let same_queue = || Enqueue::new().queue(args.queue.clone());
+    let mut options = Enqueue::new();
+    if let Some(kind) = &args.on_cancel {
+        let hook = payload::read(kind, args.on_cancel_payload.as_deref(), None)?;
+        options = options.on_cancel_raw(hook, same_queue());
+    }
+    if let Some(kind) = &args.on_failure {
+        let hook = match args.on_failure_payload.as_deref() {
+            None => hook_with_payload_of(job, kind),
+            given => payload::read(kind, given, None)?,
+        };
+        options = options.on_failure_raw(hook, same_queue());
+    }
+    Ok(options)
+}
+
+pub(in crate::commands) fn hook_with_payload_of(job: &RawJob, kind: &str) -> RawJob {
+    let mut hook = RawJob::new(kind, job.payload.clone());
+    hook.content_type.clone_from(&job.content_type);
+    hook
+}
+
+fn add_options(options: Enqueue, args: EnqueueArgs) -> Enqueue {
     // Omitted options take the defaults of the job's kind and queue.
-    let mut options = Enqueue::new().id(id).queue(args.queue);
+    let mut options = options.queue(args.queue);
     if let Some(priority) = args.priority {
         options = options.priority(priority);
     }

@@ -7,6 +7,7 @@ pub(crate) mod operate;
 pub(crate) mod redrive;
 mod replay;
 mod signal;
+mod signal_with_start;
 pub(crate) mod wait;
 
 use std::fmt::Write as _;
@@ -72,7 +73,7 @@ pub enum Verb {
         /// Select jobs created by this job
         #[arg(long, value_name = "ID")]
         parent: Option<JobId>,
-        /// Select jobs with this origin: api, schedule, event, parent, callback, cancel, redrive, replay or alert
+        /// Select jobs with this origin: api, schedule, event, parent, callback, cancel (on-cancel and on-failure jobs), redrive, replay or alert
         #[arg(long)]
         origin: Option<Origin>,
         /// Select jobs that were enqueued with this idempotency key
@@ -87,6 +88,9 @@ pub enum Verb {
         /// Select jobs that have been running more than ten times as long as is typical for their kind
         #[arg(long, conflicts_with_all = ["state", "ended_after", "ended_before"])]
         stuck: bool,
+        /// Select jobs that finished with unread signals, and have not passed them on to a successor or a redrive
+        #[arg(long, conflicts_with = "stuck")]
+        unread_signals: bool,
         /// Select jobs that finished at or after this time: a timestamp such as 2026-01-31T08:00:00Z, or an age such as 2h
         #[arg(long, value_parser = parse::past)]
         ended_after: Option<SystemTime>,
@@ -106,6 +110,8 @@ pub enum Verb {
     },
     /// Send a signal to a live job; the job stores it until its handler receives it
     Signal(signal::SignalArgs),
+    /// Send a signal to the job that holds a unique key; if no job holds it, enqueue one together with the signal
+    SignalWithStart(Box<signal_with_start::SignalWithStartArgs>),
     /// Cancel jobs by id or filter; waiting jobs are cancelled immediately, and running jobs are asked to stop
     Cancel(cancel::CancelArgs),
     /// Show or set how long running jobs of a queue or kind get to stop after they are cancelled
@@ -211,6 +217,9 @@ pub struct Dead {
     #[arg(long, value_name = "NAME", requires = "id")]
     #[arg(conflicts_with_all = JobFilter::ARGS, conflicts_with = "limit")]
     pub(super) from_step: Option<String>,
+    /// Keep the completed steps even if the job's --on-failure job may have undone them
+    #[arg(long, conflicts_with = "from_step")]
+    pub(super) keep_steps: bool,
     #[command(flatten)]
     pub(super) filter: JobFilter,
     /// Redrive at most this many: the newest jobs without an ordering key, then the earliest with one
@@ -282,6 +291,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             unique_key,
             id_suffix,
             stuck,
+            unread_signals,
             ended_after,
             ended_before,
             limit,
@@ -289,7 +299,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         } => {
             let mut filter = filter.search();
             (filter.ended_from, filter.ended_before) = (ended_after, ended_before);
-            filter.suspected_stuck = stuck;
+            (filter.suspected_stuck, filter.unread_signals) = (stuck, unread_signals);
             (filter.batch, filter.parent, filter.origin) = (batch, parent, origin);
             let mut keys = JobKeys::default();
             (keys.idempotency_key, keys.unique_key, keys.id_suffix) = (idempotency_key, unique_key, id_suffix);
@@ -311,6 +321,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             wait::require_success(action, id, job.state, job.failure)
         }
         Verb::Signal(args) => signal::run(run, args).await,
+        Verb::SignalWithStart(args) => signal_with_start::run(run, *args).await,
         Verb::Cancel(args) => cancel::run(run, args).await,
         Verb::CancelGrace(args) => cancel::grace(run, args).await,
         Verb::SetPriority { priority, which } => {

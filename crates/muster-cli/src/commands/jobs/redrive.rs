@@ -14,14 +14,16 @@ use crate::views::jobs;
 
 pub(crate) async fn run(run: &Run, which: Dead) -> Result<(), Failure> {
     match which.id {
-        Some(id) => by_id(run, id, which.new_id, which.from_step.as_deref()).await,
+        Some(id) => by_id(run, id, &which).await,
         None => by_filter(run, which).await,
     }
 }
 
-async fn by_id(run: &Run, id: JobId, new_id: Option<JobId>, from_step: Option<&str>) -> Result<(), Failure> {
-    let redriven = match (from_step, new_id) {
+async fn by_id(run: &Run, id: JobId, which: &Dead) -> Result<(), Failure> {
+    let from_step = which.from_step.as_deref();
+    let redriven = match (from_step, which.new_id) {
         (Some(step), new_id) => run.client.redrive_from_step(id, step, new_id).await,
+        (None, new_id) if which.keep_steps => run.client.redrive_keeping_steps(id, new_id).await,
         (None, Some(new_id)) => run.client.redrive_as(id, new_id).await,
         (None, None) => run.client.redrive(id).await,
     };
@@ -65,7 +67,7 @@ async fn by_filter(run: &Run, which: Dead) -> Result<(), Failure> {
         limit: which.limit.unwrap_or_default(),
         ..NewRedrive::default()
     };
-    let id = client.start_redrive(&redrive).await.map_err(failed)?;
+    let id = dead::start(run, &redrive, which.keep_steps).await.map_err(failed)?;
     let mut done = dead::follow(run, &id, run.global.deadline()).await?;
     let stopped = |why| format!("{why}; the redrive was stopped, so run the command again for the remaining jobs");
     let blocked = done.ended_at.is_none().then(|| stopped(&done.waits));

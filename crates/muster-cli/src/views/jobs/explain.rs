@@ -21,6 +21,9 @@ use crate::views::jobs::steps;
 use crate::views::limits;
 use crate::views::routing;
 
+/// The label that the cluster gives to workers that report read signals, and requires for jobs that a signal starts.
+const SIGNALS_LABEL: &str = "muster.reports-signals";
+
 /// Formats the output of `muster job explain` as JSON and as text.
 pub(crate) fn diagnosis(found: &JobDiagnosis, now: SystemTime) -> (Json, String) {
     let (explained, problem) = (&found.explanation, found.routing.as_ref());
@@ -69,6 +72,9 @@ pub(crate) fn page(
             WaitReason::Steps(wait) => {
                 for remedy in steps::remedies(job, wait) {
                     fact("remedy", remedy);
+                }
+                for (name, value) in steps::suspension(wait, now) {
+                    fact(name, value);
                 }
             }
             WaitReason::Memory => fact("remedy", shortage_remedy(job, "memory_limit")),
@@ -198,6 +204,10 @@ fn line(reason: &WaitReason, explained: &JobExplanation, bounds: LowerBounds, no
             "a worker with another build: a rollout excludes the {} matching worker(s); see muster rollout list",
             human::count(*workers)
         ),
+        WaitReason::Rollout { build } => format!(
+            "the promotion or rollback of build {build}: the job has stored steps on that build and has one attempt \
+             left; see muster rollout list"
+        ),
         WaitReason::Paused { level, name, note } => {
             let note = if note.is_empty() {
                 String::new()
@@ -293,10 +303,7 @@ fn missing_worker(job: &JobInfo, workers: WorkerMatch) -> String {
         "queue" => (format!("{lacking} {}", job.queue), workers.tenant),
         "kind" => (format!("{lacking} {}", job.kind), workers.queue),
         "version" => (format!("{lacking} {} of its kind", job.schema_version), workers.kind),
-        "labels" => (
-            format!("jobs with {lacking} {}", table::pairs(&job.required_labels)),
-            workers.version,
-        ),
+        "labels" => (jobs_with_labels(job), workers.version),
         _ => (format!("jobs that use {} {lacking}", job.slots), workers.labels),
     };
     format!(
@@ -304,6 +311,17 @@ fn missing_worker(job: &JobInfo, workers: WorkerMatch) -> String {
         human::count(among),
         human::count(workers.open)
     )
+}
+
+/// Describes the job's required labels, and explains the one that the cluster adds.
+fn jobs_with_labels(job: &JobInfo) -> String {
+    const SIGNALLED: &str = "jobs started by a signal, which need a worker of release 0.5 or later";
+    let mut labels = job.required_labels.clone();
+    match (labels.remove(SIGNALS_LABEL), table::pairs(&labels)) {
+        (None, labels) => format!("jobs with labels {labels}"),
+        (Some(_), labels) if labels.is_empty() => SIGNALLED.to_owned(),
+        (Some(_), labels) => format!("the labels {labels} and {SIGNALLED}"),
+    }
 }
 
 fn limit(wait: &LimitWait, now: SystemTime) -> String {
@@ -506,6 +524,7 @@ fn reason_json(reason: &WaitReason, bounds: LowerBounds) -> Value {
             "parked": wait.parked,
             "holders": wait.holders,
         }),
+        WaitReason::Rollout { build } => json!({ "reason": "rollout", "build": build }),
         WaitReason::NoSlot => json!({ "reason": "no_slot" }),
         WaitReason::Memory => json!({ "reason": "memory" }),
         WaitReason::Backlog => json!({ "reason": "backlog" }),

@@ -98,9 +98,17 @@ pub(crate) fn details_json(details: &JobDetails) -> Json {
         .with("enqueued_by", json!(details.enqueued_by))
         .with("timeline", details.timeline.iter().map(steps::json).collect::<Json>())
         .with("suspensions", json!(details.suspensions))
+        .with("generation", json!(details.generation))
+        .with("unread_signals", json!(details.unread_signals))
+        .with("successor", json!(details.successor))
+        .with("on_failure", json!(details.on_failure))
         .with("parent_step", json!(details.parent_step))
         .with("compressed_bytes", json!(details.compressed_bytes))
         .with("checkpoint", secret(&details.checkpoint, details.checkpoint_key()));
+    let value = match &details.on_failure_job {
+        Some(hook) => value.with("on_failure_job", next_job(hook)),
+        None => value,
+    };
     if details.backoff_list.is_empty() {
         return value;
     }
@@ -108,7 +116,7 @@ pub(crate) fn details_json(details: &JobDetails) -> Json {
     value.with("backoff", json!({ "policy": "list", "delays_ms": delays }))
 }
 
-/// Formats as JSON the follow-up job that is enqueued if a job is cancelled.
+/// Formats a job's `on_cancel` or `on_failure` job as JSON.
 fn next_job(next: &NextJob) -> Json {
     let fields = json!({
         "queue": next.queue,

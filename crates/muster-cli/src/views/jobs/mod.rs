@@ -92,7 +92,10 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
         .filter(|delays| !delays.is_empty());
     let compressed = details.and_then(|details| details.compressed_bytes);
     let recorded = details.map(|details| &details.timeline[..]).unwrap_or_default();
-    let suspensions = details.map_or(0, |details| details.suspensions);
+    let count = |field: fn(&JobDetails) -> u32| {
+        let count = details.map(field).filter(|count| *count > 0)?;
+        Some(human::count(count.into()))
+    };
     let instant = |at: Option<SystemTime>| {
         let text = rfc3339(at?)?;
         Some(format!("{text} ({})", human::relative(at, now)))
@@ -156,10 +159,13 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
             "crashes",
             (job.crashes > 0 || job.max_crashes != 3).then(|| format!("{} of {}", job.crashes, job.max_crashes)),
         ),
+        ("suspensions", count(|details| details.suspensions)),
+        ("generation", count(|details| details.generation)),
         (
-            "suspensions",
-            (suspensions > 0).then(|| human::count(suspensions.into())),
+            "unread",
+            count(|details| details.unread_signals).map(|count| format!("{count} signal(s)")),
         ),
+        ("successor", details.and_then(|details| details.successor.clone())),
         ("schedule", scheduled(job)),
         ("enqueued", instant(job.enqueued_at)),
         ("enqueued by", details.and_then(|details| details.enqueued_by.clone())),
@@ -198,11 +204,8 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
         ("heartbeat", job.heartbeat_timeout.map(human::duration)),
         ("workflow", job.workflow.clone()),
         ("workflow job", job.workflow_job.clone()),
-        (
-            "origin",
-            (job.origin != Origin::Api).then(|| job.origin.as_str().to_owned()),
-        ),
-        ("parent", job.parent.clone().filter(|_| job.cancelled_parent.is_none())),
+        ("origin", origin(job).map(str::to_owned)),
+        ("parent", job.parent.clone()),
         ("parent step", details.and_then(|details| details.parent_step.clone())),
         ("batch", job.batch.clone()),
         ("needs", job.wait_for.as_deref().map(events::named)),
@@ -213,6 +216,11 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
         ("group", job.group.clone()),
         ("tags", (!tags.is_empty()).then_some(tags)),
         ("on cancel", job.on_cancel_job.as_deref().map(next_job)),
+        (
+            "on failure",
+            details.and_then(|details| details.on_failure_job.as_deref().map(next_job)),
+        ),
+        ("failure hook", details.and_then(enqueued_failure_hook)),
         ("metadata", (!metadata.is_empty()).then_some(metadata)),
         (
             "compressed",
@@ -246,7 +254,25 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
     page
 }
 
-/// Formats the follow-up job that is enqueued if a job is cancelled, such as `refund in queue mail: {"order":17}`.
+fn origin(job: &JobInfo) -> Option<&'static str> {
+    match job.origin {
+        Origin::Api => None,
+        Origin::Cancel => Some("on-cancel or on-failure hook"),
+        other => Some(other.as_str()),
+    }
+}
+
+/// Returns the id of the job's `on_failure` job if the job has finished in a state that enqueues it.
+fn enqueued_failure_hook(details: &JobDetails) -> Option<String> {
+    let is_enqueued = match details.job.state {
+        JobState::Dead | JobState::Expired => true,
+        JobState::Cancelled => details.job.on_cancel.is_none(),
+        _ => false,
+    };
+    details.on_failure.clone().filter(|_| is_enqueued)
+}
+
+/// Formats a job's `on_cancel` or `on_failure` job, such as `refund in queue mail: {"order":17}`.
 fn next_job(next: &NextJob) -> String {
     let mut text = format!("{} in queue {}", next.kind, next.queue);
     if let Some(delay) = next.delay {

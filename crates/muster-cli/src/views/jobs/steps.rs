@@ -7,7 +7,7 @@ use muster_client::{JobInfo, JobState, StepInfo, StepState, StepType, StepsWait}
 use serde_json::{Value, json};
 
 use crate::output::human;
-use crate::output::json::{Json, instant, secret};
+use crate::output::json::{Json, instant, millis, secret};
 
 /// The maximum length of a step's result or error message on a job's detail page, in characters.
 const OUTCOME_CHARS: usize = 100;
@@ -48,7 +48,8 @@ fn status(job: &JobInfo, step: &StepInfo, now: SystemTime) -> String {
         (StepState::Pending, _) if step.awaited && job.is_suspended() => return format!("awaited{}", due(step, now)),
         (StepState::Pending, _) => return format!("open{}", due(step, now)),
         (StepState::Succeeded, StepType::Timer) => "elapsed",
-        (StepState::Succeeded, StepType::Signal) if step.opened_at.is_none() => "unread",
+        (StepState::Succeeded, StepType::Signal) if step.unread || step.opened_at.is_none() => "unread",
+        (StepState::Failed, StepType::Function) if step.retried => "try failed",
         (StepState::Succeeded, StepType::Event | StepType::Signal) => "received",
         (StepState::TimedOut, _) => "timed out",
         // A child that succeeded fails its step if the result is too large.
@@ -59,8 +60,9 @@ fn status(job: &JobInfo, step: &StepInfo, now: SystemTime) -> String {
     };
     let mut status = state.to_owned();
     let span = step.opened_at.zip(step.completed_at);
-    if let Some(waited) = span.and_then(|(from, to)| to.duration_since(from).ok()) {
-        let _ = write!(status, " after {}", human::duration(waited));
+    let waited = span.and_then(|(from, to)| to.duration_since(from).ok());
+    if let Some(duration) = step.duration.or(waited).filter(|_| !step.unread) {
+        let _ = write!(status, " after {}", human::duration(duration));
     }
     if let Some(outcome) = outcome(step) {
         let _ = write!(status, ": {}", human::shorten(&outcome, OUTCOME_CHARS));
@@ -108,6 +110,34 @@ pub(super) fn wait(wait: &StepsWait, now: SystemTime) -> String {
         _ => format!("{remaining} of {pending} steps: "),
     };
     format!("{how_many}{}{more}", named.join("; "))
+}
+
+/// Returns the named facts about a suspension: when the job runs again without a completed step, and why.
+pub(super) fn suspension(wait: &StepsWait, now: SystemTime) -> Vec<(&'static str, String)> {
+    let recheck = wait.recheck_at.map(|at| {
+        let when = human::relative(Some(at), now);
+        format!("the job runs again {when}, even if no step completes")
+    });
+    let rechecks = (wait.rechecks > 0).then(|| {
+        let count = human::count(wait.rechecks.into());
+        format!("{count} in a row without a new step")
+    });
+    let linger = wait.linger.map(|linger| {
+        let linger = human::duration(linger);
+        format!("a run keeps its slot for {linger} without step activity before it suspends the job")
+    });
+    let busy = wait.busy.as_deref().map(|busy| {
+        let busy = muster_print::escape_line(busy);
+        format!("the suspension interrupted work outside steps: {busy}")
+    });
+    let facts = [
+        ("recheck", recheck),
+        ("rechecks", rechecks),
+        ("linger", linger),
+        ("busy", busy),
+    ];
+    let facts = facts.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    facts.collect()
 }
 
 /// Returns the commands that complete or explain the steps that [`wait`] names.
@@ -168,6 +198,10 @@ pub(super) fn wait_json(wait: &StepsWait) -> Value {
         "remaining": wait.remaining,
         "pending": wait.pending,
         "first": wait.first.iter().map(fields).collect::<Value>(),
+        "recheck_at": instant(wait.recheck_at),
+        "rechecks": wait.rechecks,
+        "linger_ms": wait.linger.map(millis),
+        "busy": wait.busy,
     })
 }
 
@@ -191,6 +225,9 @@ fn fields(step: &StepInfo) -> Value {
         "child_kind": step.child_kind,
         "child_state": step.child_state.map(JobState::as_str),
         "detached": step.detached,
+        "duration_ms": step.duration.map(millis),
+        "retried": step.retried,
+        "unread": step.unread,
     })
 }
 

@@ -25,7 +25,7 @@ pub(crate) fn lines(job: &JobInfo) -> Vec<String> {
     };
     let origin = match (&job.redriven_from, &job.cancelled_parent) {
         (Some(dead), _) => format!(", as a redrive of {dead}"),
-        (None, Some(parent)) => format!(", because {parent} was cancelled"),
+        (None, Some(parent)) => format!(", because {parent} did not succeed"),
         (None, None) => job
             .replay_of()
             .map(|original| format!(", as a replay of {original}"))
@@ -34,7 +34,7 @@ pub(crate) fn lines(job: &JobInfo) -> Vec<String> {
     add_entry(job.enqueued_at, format!("accepted{origin}"));
     let mut since = job.enqueued_at;
     // Suspensions are dropped from anywhere in the history, and other attempts only after the first one.
-    let has_gaps_anywhere = job.attempts_left_out > 0 && job.attempt_history.iter().any(|attempt| attempt.suspended);
+    let has_gaps_anywhere = job.attempts_left_out > 0 && has_suspended(job);
     if has_gaps_anywhere {
         let count = human::count(job.attempts_left_out.into());
         add_entry(
@@ -52,7 +52,7 @@ pub(crate) fn lines(job: &JobInfo) -> Vec<String> {
             );
             since = None;
         }
-        add_entry(attempt.started_at, line(attempt, since));
+        add_entry(attempt.started_at, line(job, position, since));
         let more = attempt.log.len().saturating_sub(LOG_LINES);
         let earlier = attempt.log_left_out + more as u64;
         if earlier > 0 {
@@ -75,10 +75,32 @@ pub(crate) fn lines(job: &JobInfo) -> Vec<String> {
     entries
 }
 
+fn has_suspended(job: &JobInfo) -> bool {
+    job.attempt_history.iter().any(|attempt| attempt.suspended)
+}
+
+/// Names the entry at `position` of the job's history. The runs of a durable function share an attempt number until one
+/// fails, so they are numbered separately, as in `run 3 (attempt 1)`.
+fn title(job: &JobInfo, position: usize) -> String {
+    let attempt = job.attempt_history[position].number;
+    let mut earlier = job.attempt_history.iter().rev().skip(1);
+    let has_continued = earlier.any(|attempt| attempt.end == Some(AttemptEnd::Succeeded));
+    if !has_suspended(job) && !has_continued {
+        return format!("attempt {attempt}");
+    }
+    // If runs are missing from the history, only the number of the last run is known.
+    if job.attempts_left_out > 0 && position + 1 < job.attempt_history.len() {
+        return format!("earlier run (attempt {attempt})");
+    }
+    let run = position + 1 + job.attempts_left_out as usize;
+    format!("run {run} (attempt {attempt})")
+}
+
 /// Formats an attempt, such as `attempt 2, after 5s, by worker mailer-1 on node 2: failed after 3s: Timeout: no
 /// answer`.
-fn line(attempt: &AttemptInfo, since: Option<SystemTime>) -> String {
-    let mut line = format!("attempt {}", attempt.number);
+fn line(job: &JobInfo, position: usize, since: Option<SystemTime>) -> String {
+    let attempt = &job.attempt_history[position];
+    let mut line = title(job, position);
     let waited = since.and_then(|since| attempt.started_at?.duration_since(since).ok());
     if let Some(waited) = waited.filter(|waited| waited.as_millis() > 0) {
         let _ = write!(line, ", after {}", human::duration(waited));
@@ -96,6 +118,7 @@ fn line(attempt: &AttemptInfo, since: Option<SystemTime>) -> String {
     let ran = ran.and_then(|(from, to)| to.duration_since(from).ok());
     let end = match attempt.end {
         None => "runs",
+        Some(AttemptEnd::Succeeded) if position + 1 < job.attempt_history.len() => "continued with a new payload",
         Some(AttemptEnd::Succeeded) => "succeeded",
         Some(AttemptEnd::Failed) => "failed",
         Some(AttemptEnd::TimedOut) => "timed out",
