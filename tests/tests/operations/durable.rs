@@ -1,8 +1,12 @@
 //! Tests durable functions with a polling worker: timers, events, child jobs, signals and redrives.
 
+mod commands;
 mod invalid;
+mod level_5;
+mod mailboxes;
 mod redrives;
 mod signals;
+mod suspensions;
 mod waits;
 
 use super::*;
@@ -30,6 +34,11 @@ fn receive(name: &str, number: u32) -> Value {
     json!({ "name": name, "signal": { "number": number } })
 }
 
+/// Returns the `readSignals` of a run that has received the first signal with this name.
+fn read_first(name: &str) -> Value {
+    json!({ "signals": [{ "name": name, "signalNumber": 1 }] })
+}
+
 /// Returns one field of each object in a list.
 fn column(objects: &Value, field: &str) -> Vec<Value> {
     list(objects).iter().map(|object| object[field].clone()).collect()
@@ -50,8 +59,18 @@ impl<'a> Run<'a> {
 
     /// Leases the only available job of this kind.
     async fn next(node: &'a Node, kind: &str) -> Self {
-        let mut jobs = node.fetch(kind, "v1").await;
-        assert_eq!(jobs.len(), 1, "{kind}: {jobs:?}");
+        Self::only(node, node.fetch(kind, "v1").await)
+    }
+
+    /// Leases a job of this kind as a worker that reports the signals that it has read. Waits until there is one.
+    async fn next_with_signals(node: &'a Node, kind: &str) -> Self {
+        let request = json!({ "kinds": [{ "kind": kind }], "reportsSignals": true, "slots": 100, "wait": "60s" });
+        Self::only(node, list(&node.call("WorkerService/FetchJobs", request).await["jobs"]))
+    }
+
+    #[track_caller]
+    fn only(node: &'a Node, mut jobs: Vec<Value>) -> Self {
+        assert_eq!(jobs.len(), 1, "{jobs:?}");
         let job = jobs.remove(0);
         Self { node, job }
     }

@@ -117,3 +117,59 @@ async fn workflow_retry_runs_all_steps_of_a_succeeded_job_again() {
     let second = Run::next(&node, "b").await;
     assert!(second.job.get("steps").is_none(), "{}", second.job);
 }
+
+/// Returns a step like [`child`], with a digest of the child's arguments.
+fn child_with_digest(name: &str, digest: u32) -> Value {
+    let mut step = child(name);
+    step["child"]["argumentsDigest"] = json!(digest);
+    step
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restarted_descendants_keep_their_steps_unless_their_arguments_differ() {
+    let (_server, node) = start().await;
+    let order = Run::begin(&node, "order").await;
+    order
+        .wait_for(&[child_with_digest("pack", 1), child_with_digest("bill", 1)])
+        .await;
+    let pack = Run::next(&node, "pack").await;
+    pack.keep("weigh").await;
+    pack.wait_for(&[child("label")]).await;
+    for (kind, step) in [("label", "print"), ("bill", "charge")] {
+        let run = Run::next(&node, kind).await;
+        run.keep(step).await;
+        run.die(&[]).await;
+    }
+    Run::next(&node, "pack").await.die(&["label"]).await;
+    Run::next(&node, "order").await.die(&["pack", "bill"]).await;
+
+    redrive(&node, json!({ "id": order.id() })).await;
+    let order = Run::next(&node, "order").await;
+    order
+        .wait_for(&[child_with_digest("pack", 1), child_with_digest("bill", 2)])
+        .await;
+    let bill = Run::next(&node, "bill").await;
+    assert!(bill.job.get("steps").is_none(), "{}", bill.job);
+    let pack = Run::next(&node, "pack").await;
+    assert_eq!(column(&pack.job["steps"], "name"), ["weigh"]);
+    pack.wait_for(&[child("label")]).await;
+    assert_eq!(column(&Run::next(&node, "label").await.job["steps"], "name"), ["print"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failure_hook_receives_the_failed_job_and_guards_its_redrive() {
+    let (_server, node) = start().await;
+    node.enqueue([json!({ "kind": "order", "onFailure": { "kind": "refund" } })])
+        .await;
+    let order = Run::next(&node, "order").await;
+    order.keep("charge").await;
+    order.die(&[]).await;
+
+    let failed = Run::next(&node, "refund").await.job["failedJob"].take();
+    assert_eq!(failed["id"], order.id());
+    assert_eq!(failed["state"], "JOB_STATE_DEAD");
+    assert_eq!(failed["error"]["class"], "Broken");
+    assert_eq!(column(&failed["steps"], "result"), ["MTc="]);
+    let request = json!({ "id": order.id() });
+    assert_eq!(reason(&node, REDRIVE, request).await, "FAILURE_HANDLED");
+}
