@@ -11,9 +11,10 @@ from pydantic import BaseModel
 
 import muster
 from harness import TESTS
-from muster import _linger, testing
+from muster import _functions, _linger, testing
 from muster._decision import RunState, decide
 from muster._digest import arguments_digest
+from muster._poller import Poller
 from muster._proto import workers_pb2
 from muster.testing._attempt import Execution
 from test_durable import record
@@ -260,3 +261,128 @@ def test_digest_ignores_the_order_of_keys_and_sets():
 
     first = digest(members=["a", "b"], turns=["a", "b"])
     assert digest(turns=["a", "b"], members=["b", "a"]) == first != digest(members=["a", "b"], turns=["b", "a"])
+
+
+TIMER_THEN_SIGNAL = (
+    record("rest", state="succeeded", position=1),
+    record("go", "signal", "succeeded", signal_number=1, position=2, opened_at={"seconds": 1}),
+)
+
+
+def test_signal_is_not_delivered_after_the_handler_has_returned(run):
+    async def handler(job):
+        tasks = map(asyncio.create_task, [job.asleep_for("rest", 1), job.areceive("go")])
+        await asyncio.wait(list(tasks), return_when=asyncio.FIRST_COMPLETED)
+
+    report, _ = run(handler, *TIMER_THEN_SIGNAL)
+    assert report.HasField("succeeded") and not report.succeeded.read_signals.signals
+
+
+def test_signal_is_not_delivered_after_a_continuation(run):
+    received = []
+
+    async def handler(job):
+        async def roll_over():
+            await job.asleep_for("rest", 1)
+            job.continue_with(muster.NewJob("order"))
+
+        async def consume():
+            received.append(await job.areceive("go"))
+
+        await asyncio.gather(roll_over(), consume())
+
+    assert run(handler, *TIMER_THEN_SIGNAL)[0].HasField("continued") and not received
+
+
+def test_threads_suspend_a_handler_that_blocks_its_loop(run):
+    async def handler(job):
+        waiting = asyncio.create_task(job.areceive("go"))
+        await asyncio.sleep(0)
+        try:
+            with ThreadPoolExecutor() as threads:
+                list(threads.map(lambda name: job.sleep_for(name, 1), "ab"))
+        finally:
+            await asyncio.wait([waiting])
+
+    assert run(handler, GO, record("a"), record("b"))[0].suspended.HasField("recheck_after")
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="requires asyncio.timeout")
+@pytest.mark.parametrize("is_active", [False, True])
+def test_active_timeout_makes_a_suspension_provisional(run, is_active):
+    async def handler(job):
+        await job.astep("connect", lambda: bool(asyncio.get_running_loop().call_later(3_600, int)))
+        async with asyncio.timeout(3_600):
+            if is_active:
+                await job.areceive("go")
+        await job.areceive("go")
+
+    suspended = run(handler, GO)[0].suspended
+    assert (suspended.count, suspended.HasField("recheck_after")) == (1, is_active)
+
+
+def test_concurrent_steps_are_stored_with_recent_positions(run, monkeypatch):
+    log, lags = [], []
+
+    def keep(context, request, response):
+        yield 0
+        log.append(record(request.step.name, "function", "succeeded", position=len(log) + 1))
+        lags.append(len(log) - request.after_position)
+        return response(position=len(log), steps=log[request.after_position :])
+
+    async def handler(job):
+        async def blocking():
+            job.step("blocking", int)
+
+        await asyncio.gather(*(job.astep(str(number), int) for number in range(100)), blocking())
+
+    monkeypatch.setattr(_functions, "call_with_capacity", keep)
+    assert run(handler)[0].HasField("succeeded") and max(lags) <= 32
+
+
+BACKOFF_OVER = record("pay~1~job~wait", state="succeeded", position=1)
+
+
+def test_next_try_in_the_same_run_reuses_nested_steps(run):
+    calls = []
+
+    async def handler(job):
+        async def slow():
+            await asyncio.sleep(0.02)
+            calls.append("slow")
+
+        async def charge():
+            await job.astep("quote", lambda: job.astep("rate", lambda: calls.append("rate")))
+            calls.append("charge")
+            return 1 / (calls.count("charge") - 1)
+
+        await job.astep("pay", lambda: asyncio.gather(job.astep("slow", slow), charge()), attempts=2)
+
+    assert run(handler, BACKOFF_OVER)[0].HasField("succeeded")
+    assert sorted(calls) == ["charge", "charge", "rate", "slow"]
+
+
+def test_failed_try_keeps_only_the_follow_up_jobs_of_stored_steps(run):
+    tries = itertools.count()
+
+    def handler(job):
+        def pay():
+            job.on_success(muster.NewJob("receipt"))
+            if not next(tries):
+                job.step("reserve", lambda: job.on_success(muster.NewJob("release")))
+                raise OSError
+
+        job.step("pay", pay, attempts=2)
+
+    assert [child.kind for child in run(handler, BACKOFF_OVER)[0].succeeded.children] == ["release", "receipt"]
+
+
+def test_step_is_tried_again_while_another_function_awaits_it(run, monkeypatch):
+    tries = itertools.count()
+    monkeypatch.setattr(Poller, "start", lambda poller, _: poller._context._steps.driver.merge([BACKOFF_OVER]))
+
+    async def handler(job):
+        paid = asyncio.create_task(job.astep("pay", lambda: 1 / next(tries), attempts=2))
+        return await job.astep("ship", lambda: paid)
+
+    assert run(handler, record(BACKOFF_OVER.name))[0].succeeded.result == b"1.0"

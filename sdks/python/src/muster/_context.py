@@ -438,12 +438,12 @@ class Context(Waits):
         steps.driver.note_call()
         if reason := steps.why_cannot_wait():
             raise StepNotKept(f"continue_with ends the run like a wait, but {reason}")
-        if steps.continuation is None:
-            continued = continuation(self, args, kwargs)
-            # A signal that another branch receives later is not part of the new arguments.
-            steps.add_read_signals(continued)
-            steps.continuation = continued
-        steps.driver.end_with_continuation()
+        continued = steps.continuation or continuation(self, args, kwargs)
+        with steps.driver.lock:
+            if steps.continuation is None:
+                steps.add_read_signals(continued)
+                steps.continuation = continued
+            steps.driver.end_with_continuation()
 
     def on_success(self, job: NewJob[Any]) -> None:
         """Enqueues a child job atomically with this attempt's success, and not at all if the attempt fails."""
@@ -455,8 +455,8 @@ class Context(Waits):
             raise ChildRefused(str(error)) from None
         self._children.append(spec)
         self._children_bytes += spec.ByteSize()
-        if steps := self._step_state:
-            steps.with_follow_ups += enclosing_steps(self)
+        if enclosing := enclosing_steps(self):
+            self._steps.follow_ups.append((spec, enclosing))
         if guard := self._checkpoint_guard:
             guard.has_follow_up = True
 

@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import contextvars
 import logging
+import math
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -64,6 +65,8 @@ class Driver:
         # The thread of each call that is storing the outcome of a function.
         self._storing: list[int] = []
         self._waiters = Waiters(ledger)
+        #: The timers that steps await between two tries. A function in flight may need the result of such a step.
+        self.backoffs: set[StepKey] = set()
         self._ignores_gaps = False
         self._has_threads = False
         # The handler's task or thread, once the handler has exited, and its wait for the steps in flight.
@@ -174,7 +177,7 @@ class Driver:
             self._waiters.complete(self._ledger.merge(records))
             if len(self._waiters.pending) < waiting:
                 self.linger.note_activity()
-            if self._waiters.has_ready or not self._in_flight:
+            if self._waiters.has_ready or self.backoffs or not self._in_flight:
                 self.wake()
 
     def wake(self) -> None:
@@ -199,7 +202,7 @@ class Driver:
             needed = 1 if snoozed else count - len(keys) + len(self._ledger.pending(keys))
             waiter = Waiter(keys, count, needed, is_queued, snoozed)
             if needed > 0:
-                self._raise_if_ending()
+                self.raise_if_ending()
             elif not is_queued:
                 return
             elif self._is_alone(waiter):
@@ -207,7 +210,7 @@ class Driver:
             self._waiters.add(waiter)
         yield from self._block(waiter)
         if not waiter.is_delivered:
-            self._raise_if_ending()
+            self.raise_if_ending()
             raise Stopped(self._context.stop_reason)
 
     def _is_alone(self, waiter: Waiter) -> bool:
@@ -216,8 +219,8 @@ class Driver:
         is_quiet = not self._waiters and not self._in_flight and not self._has_threads
         return is_quiet and isinstance(task, asyncio.Task) and _tasks.is_only_task(self._context, task)
 
-    def _raise_if_ending(self) -> None:
-        """Raises an exception if the calling branch may not wait for a pending step."""
+    def raise_if_ending(self) -> None:
+        """Raises an exception if the calling branch may not wait for a pending step or receive a signal."""
         self.raise_if_decided()
         if self._exited_branch not in (None, current_branch()):
             _end_branch("the handler has returned")
@@ -288,7 +291,9 @@ class Driver:
         waiter.wakeup = wakeup = asyncio.get_running_loop().create_future()
         self.wake()
         try:
-            await wakeup
+            # A thread may have released the waiter before it had this future.
+            if waiter in self._waiters:
+                await wakeup
         except asyncio.CancelledError:
             # A stop that reaches no step must not discard the handler's result.
             if waiter.branch is not self._exited_branch or not self._context._stop_reason or self._in_flight:
@@ -312,8 +317,12 @@ class Driver:
     def _advance_or_wake(self) -> float | None:
         if self._handler_task is None:
             return self._advance()
-        self.wake()
-        return None
+        with self.lock:
+            self.wake()
+            # The handler may be blocking its event loop until this thread returns.
+            if self._waiters.pending and self._settler and self._settler.is_blocked_for(_TICK_SECONDS):
+                self._advance(is_loop_blocked=True)
+        return _TICK_SECONDS
 
     def _unfinished_calls(self) -> bool:
         calls = self._storing if self._has_failed and self._context._stop_reason else self._in_flight
@@ -337,14 +346,14 @@ class Driver:
             return Busy(busy.description, [task for task in busy.joined if task is not handler])
         return _THREADS if self._has_threads else busy
 
-    def _advance(self, may_linger: bool = True) -> float | None:
+    def _advance(self, may_linger: bool = True, is_loop_blocked: bool = False) -> float | None:
         """Makes one decision and performs it. Returns the time after which to decide again, if any."""
         with self.lock:
             if self.report is not None:
                 self._unwinding.cancel_busy(self._context._task)
             if not self._waiters:
                 return None
-            state, busy, linger_seconds = self._observe(may_linger)
+            state, busy, linger_seconds = self._observe(may_linger, is_loop_blocked)
             match decide(state):
                 case "interrupt":
                     self._waiters.release(self._waiters.pending)
@@ -361,10 +370,11 @@ class Driver:
             self.wake()
             return None
 
-    def _observe(self, may_linger: bool) -> tuple[RunState, Busy | None, float]:
+    def _observe(self, may_linger: bool, is_loop_blocked: bool) -> tuple[RunState, Busy | None, float]:
         """Also returns the busy work, and for how long the run still lingers."""
         now, linger, waiters = time.monotonic(), self.linger, self._waiters
-        position, in_flight = waiters.next_position(), self._is_in_flight()
+        # The tasks of a blocked event loop can neither receive an outcome nor be inspected.
+        position, in_flight = None if is_loop_blocked else waiters.next_position(), self._is_in_flight()
         behind_gap = position is not None and not self._ignores_gaps and self._ledger.has_gap_before(position)
         is_waiting = bool(waiters.pending) and position is None and not in_flight
         awaits_child = is_waiting and may_linger and waiters.await_any(jobs_pb2.STEP_TYPE_CHILD)
@@ -372,7 +382,7 @@ class Driver:
         linger_until = max(stay_until, linger.end()) if may_linger else 0
         # A run that stays for a child does not count as idle. Elsewhere, idleness cannot change the decision.
         inspects = (is_waiting and now >= stay_until) or (behind_gap and not in_flight)
-        busy = self._find_busy() if inspects else None
+        busy = _THREADS if is_loop_blocked else self._find_busy() if inspects else None
         # Like a stop, the handler's exit and a continuation end all waits.
         is_ending = self._context._stop_reason or self._exit or self._continued_branch
         state = RunState(
@@ -391,6 +401,8 @@ class Driver:
     def _stay(self, state: RunState, linger_seconds: float) -> float | None:
         """Keeps the lease while the run waits on its worker, and returns when to decide again."""
         if state.in_flight:
+            if self.backoffs and state.awaits_step and self._context._has_level_6:
+                self._poll(math.inf)
             return _TICK_SECONDS if state.behind_gap or state.exited else None
         if self._context._job.HasField("heartbeat_timeout"):
             self._context.heartbeat()

@@ -16,7 +16,7 @@ from ._capacity import call_with_capacity
 from ._errors import NEEDS_DURABLE_FUNCTIONS, InvalidArgument, NotDone, lacks_feature
 from ._ledger import StepKey
 from ._linger import FAILURE_SECONDS
-from ._ops import Op, arun
+from ._ops import Branch, Op, arun
 from ._options import Backoff
 from ._outcomes import (
     Permanent,
@@ -118,6 +118,8 @@ class FunctionStep:
             delay = self._backoff._delay(self._try) if self._delay is None else self._delay
             timer = workers_pb2.NewStep(name=f"{name}~wait", timer={"delay": check.duration("backoff", delay)})
             try:
+                if self._started_at:
+                    yield from steps.discard_try(self._name)
                 yield from steps.await_backoff(timer)
             except (asyncio.CancelledError, Stopped):
                 if steps.driver.has_returned:
@@ -207,9 +209,12 @@ class FunctionStep:
         request.retried = name != self._name
         request.step.ordered = not request.retried and (yield from steps.is_ordered())
         request.duration.FromNanoseconds(int((time.monotonic() - self._started_at) * 1e9))
-        if context._has_level_6:
-            request.after_position = steps.ledger.position
-        with steps.driver.requesting(is_storing=True):
+        with steps.driver.requesting(is_storing=True), contextlib.ExitStack() as stack:
+            # A blocking call takes no permit, because it could block the event loop whose tasks hold them all.
+            if permits := (yield Branch(lambda: None, steps.acquire_storing_permit)):
+                stack.callback(permits.release)
+            if context._has_level_6:
+                request.after_position = steps.ledger.position
             try:
                 response = yield from call_with_capacity(context, request, workers_pb2.KeepStepResponse)
             except NotDone as error:

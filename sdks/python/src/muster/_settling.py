@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import contextvars
 import threading
+import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -53,14 +54,17 @@ class Settler:
         self._hook: _CallSoon | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._is_requested = False
+        # The time of the earliest request from another thread that the event loop has not received.
+        self._posted_at: float | None = None
         self._is_closed = False
         self.has_scheduled = False
 
     def request(self) -> None:
         """Any thread may call this."""
         if threading.get_ident() != self._job._thread:
+            self._posted_at = self._posted_at or time.monotonic()
             with contextlib.suppress(RuntimeError):  # The event loop is already closed.
-                self._loop.call_soon_threadsafe(self.request, context=contextvars.Context())
+                self._loop.call_soon_threadsafe(self._receive_request, context=contextvars.Context())
         elif not self._is_requested and not self._is_closed:
             if self._hook is None:
                 current = self._loop.call_soon
@@ -68,6 +72,14 @@ class Settler:
                 self._hook.settlers[self._job] = self
             self._is_requested = True
             self._check_later(1)
+
+    def is_blocked_for(self, seconds: float) -> bool:
+        posted_at = self._posted_at
+        return posted_at is not None and time.monotonic() - posted_at >= seconds
+
+    def _receive_request(self) -> None:
+        self._posted_at = None
+        self.request()
 
     def close(self) -> None:
         self._is_closed = True

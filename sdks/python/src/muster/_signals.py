@@ -73,6 +73,9 @@ class Signals:
         """`is_received` is false if the handler gets the failure of another step instead."""
         with self._driver.lock:
             signals = {key for key in keys if key[1]}
+            if signals:
+                # The handler's result or next arguments would not include this signal.
+                self._driver.raise_if_ending()
             self._released -= signals
             if is_received:
                 self.received |= signals

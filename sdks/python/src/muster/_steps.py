@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import contextvars
 import logging
 import time
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from . import _json, _tracing
@@ -32,6 +34,18 @@ from ._unawaited import StepErrors
 if TYPE_CHECKING:
     from ._context import Context
 
+# Each response lists the steps that were stored after its request was sent, so their total size is quadratic in this.
+_STORING_MAX = 16
+_NESTED_CHECK_SECONDS = 0.02
+
+
+@dataclass
+class _Use:
+    """A call that has reserved the name of a step."""
+
+    enclosing_steps: list[str]
+    is_finished: bool = False
+
 
 class Steps:
     """Created by an attempt's first step call, so that jobs without steps do not pay for it."""
@@ -52,11 +66,12 @@ class Steps:
         self.replayed_progress: pb.Progress | None = None
         #: Set by `continue_with`. Nothing that the handler does afterwards can change it.
         self.continuation: workers_pb2.Continued | None = None
-        self._used: dict[str, object] = {}
+        self._used: dict[str, _Use] = {}
+        self._storing_permits: dict[asyncio.AbstractEventLoop, asyncio.Semaphore] = {}
         #: For each event name and key, the wait that lost a race since the handler last read such an event.
         self.lost_event_waits: dict[tuple[str, str], str] = {}
-        #: The steps whose functions have called `on_success`.
-        self.with_follow_ups: list[str] = []
+        #: The jobs that step functions have passed to `on_success`, with the steps that enclose each call.
+        self.follow_ups: list[tuple[pb.JobSpec, list[str]]] = []
         self._read: set[StepKey] = set()
         # The waits that this run has opened or replayed.
         self._opened: set[StepKey] = set()
@@ -74,7 +89,7 @@ class Steps:
         name, number = key
         self.driver.note_call()
         # `setdefault` is atomic, so two threads cannot both use the name.
-        use = object()
+        use = _Use(enclosing_steps(self._context))
         if not number and self._used.setdefault(name, use) is not use:
             raise StepNotKept(f"this attempt has already used the step name {name!r}; give each step its own name")
         try:
@@ -98,8 +113,30 @@ class Steps:
             if not number:
                 del self._used[name]
             raise
+        finally:
+            use.is_finished = True
         self.latch.complete(key)
         self.errors.discard(name)
+
+    def discard_try(self, name: str) -> Op[None]:
+        """Frees the names of a failed try's nested steps, and drops the follow-up jobs that the next try adds again."""
+        while True:
+            nested = {inner: use for inner, use in self._used.copy().items() if name in use.enclosing_steps}
+            if all(use.is_finished for use in nested.values()):
+                break
+            yield _NESTED_CHECK_SECONDS
+        for inner in nested:
+            self._used.pop(inner, None)
+        for spec, enclosing in list(self.follow_ups):
+            if name in enclosing and not any(map(self.ledger.has_outcome, enclosing)):
+                self.follow_ups.remove((spec, enclosing))
+                self._context._children.remove(spec)
+                self._context._children_bytes -= spec.ByteSize()
+
+    async def acquire_storing_permit(self) -> asyncio.Semaphore:
+        permits = self._storing_permits.setdefault(asyncio.get_running_loop(), asyncio.Semaphore(_STORING_MAX))
+        await permits.acquire()
+        return permits
 
     def _end_replay(self) -> None:
         if self.is_replaying:
@@ -149,7 +186,7 @@ class Steps:
 
     def lost_follow_up_error(self) -> StepNotKept | None:
         """Returns an error if a stored step or a checkpoint would keep the next run from adding a follow-up job."""
-        for name in self.with_follow_ups:
+        for name in (name for _, enclosing in self.follow_ups for name in enclosing):
             if self.ledger.has_outcome(name):
                 return StepNotKept(
                     f"step {name!r} called on_success, but the follow-up job would be lost because the job suspends "
@@ -181,7 +218,11 @@ class Steps:
         if key not in self.records:
             self._context.raise_if_stopped()
             yield from self._open(key, timer)
-        yield from self.wait([key], 1)
+        self.driver.backoffs.add(key)
+        try:
+            yield from self.wait([key], 1)
+        finally:
+            self.driver.backoffs.discard(key)
         self.read([key])
 
     def _is_early_signal(self, key: StepKey) -> bool:

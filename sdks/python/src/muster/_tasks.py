@@ -7,6 +7,8 @@ recognise as busy.
 from __future__ import annotations
 
 import asyncio
+import contextvars
+import gc
 import weakref
 from collections.abc import Collection, Container
 from dataclasses import dataclass, field
@@ -14,7 +16,7 @@ from pathlib import PurePath
 from types import FrameType
 from typing import TYPE_CHECKING, Any
 
-from ._branches import CURRENT, enclosing_steps
+from ._branches import CURRENT, FUNCTIONS, enclosing_steps
 
 if TYPE_CHECKING:
     from ._context import Context
@@ -64,12 +66,14 @@ def is_only_task(job: Context, task: asyncio.Task[Any]) -> bool:
 
 
 def find_busy(job: Context, handler: asyncio.Task[Any], in_steps: Container[object]) -> Busy | None:
-    """Returns `None` if every task either awaits a step or joins other such tasks."""
+    """Returns `None` if every task either awaits a step or joins other such tasks, and the job has no timer."""
     seen: set[object] = set()
     if joined := _busy_tasks([handler], in_steps, seen):
         return Busy(_describe(joined[0]), joined)
     if background := _busy_tasks(_unfinished(job), in_steps, seen):
         return Busy(_describe(background[0]))
+    if any(_belongs_to_handler(timer, job) for timer in _timers(handler.get_loop())):
+        return Busy("the handler has a pending timer, such as that of asyncio.timeout")
     return None if _is_recording(job, handler) else Busy("the handler has replaced the event loop's task factory")
 
 
@@ -79,6 +83,24 @@ def awaited_future(task: asyncio.Task[Any]) -> object:
 
 def _is_recording(job: Context, task: asyncio.Task[Any]) -> bool:
     return task.get_loop().get_task_factory() is job._task_factory
+
+
+def _timers(loop: Any) -> list[Any]:
+    if isinstance(loop, asyncio.BaseEventLoop):
+        # A timer that is due has moved to the ready queue.
+        handles = [*getattr(loop, "_scheduled", ()), *getattr(loop, "_ready", ())]
+    else:
+        # uvloop keeps its timers in a set that only the garbage collector can see.
+        handles = [handle for member in gc.get_referents(loop) if type(member) is set for handle in list(member)]
+    return [handle for handle in handles if type(handle).__name__ == "TimerHandle" and not handle.cancelled()]
+
+
+def _belongs_to_handler(timer: object, job: Context) -> bool:
+    """Returns whether the job has started the timer outside step functions. The driver's timers belong to no job."""
+    variables = next((each for each in gc.get_referents(timer) if isinstance(each, contextvars.Context)), None)
+    if variables is None or variables.get(CURRENT) is not job:
+        return False
+    return all(owner is not job for owner, _ in variables.get(FUNCTIONS, ()))
 
 
 def _unfinished(job: Context) -> list[asyncio.Task[Any]]:

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import heapq
 import itertools
+import threading
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Future, InvalidStateError
 from dataclasses import dataclass, field
@@ -29,11 +30,15 @@ class Waiter:
     #: Set if the branch waits because the cluster cannot open its step yet.
     snoozed: pb.Snoozed | None = None
     branch: object = field(default_factory=current_branch)
+    thread: int = field(default_factory=threading.get_ident)
     wakeup: asyncio.Future[None] | Future[None] | None = None
     is_delivered: bool = False
 
     def wake(self) -> None:
-        if self.wakeup and not self.wakeup.done():
+        if isinstance(self.wakeup, asyncio.Future) and threading.get_ident() != self.thread:
+            with contextlib.suppress(RuntimeError):  # The event loop is already closed.
+                self.wakeup.get_loop().call_soon_threadsafe(self.wake)
+        elif self.wakeup and not self.wakeup.done():
             with contextlib.suppress(InvalidStateError):
                 self.wakeup.set_result(None)
 
