@@ -298,7 +298,10 @@ export class Attempt<State> implements JobContext<State> {
   readonly onSuccess = (job: AnyJob, input: unknown, options: EnqueueOptions = {}): void => {
     if (this.#steps?.driver.interruption) return;
     if (this.#finished) throw new InvalidArgumentError("onSuccess", "was called after the handler returned");
-    (this.#children ??= new Children(this.#scope, this.metadata)).add({ job, input, options });
+    (this.#children ??= new Children(this.#scope, this.metadata)).add(
+      { job, input, options },
+      this.#steps?.functions.caller,
+    );
     this.#steps?.functions.noteFollowUp();
     this.#checkpointGuard?.noteFollowUp();
   };
@@ -319,6 +322,7 @@ export class Attempt<State> implements JobContext<State> {
       if (steps.driver.isOver || steps.driver.closed) steps.driver.late.note();
       else if (!this.#continuation) {
         this.#continuation = new Continuation(input);
+        steps.driver.hasContinued = true;
         this.#layers.replace(steps.finish());
       }
       return new Promise(() => {});
@@ -474,6 +478,7 @@ export class Attempt<State> implements JobContext<State> {
       warnInLog: (warningClass, message) => this.#warnInLog(warningClass, message),
       isGrouped: () => this.grouped,
       checkpointGuard: () => this.#checkpointGuard,
+      dropFollowUps: (matches) => this.#children?.drop(matches),
     }));
   }
 

@@ -5,6 +5,7 @@ import { newId } from "../core/id.js";
 import { type Carrier, inject, traceChild } from "../core/tracing.js";
 import type { JobSpecJson } from "../gen/muster/v1/jobs_pb.js";
 import { Permanent, workerError } from "./outcome.js";
+import type { Execution } from "./steps/functions.js";
 
 const BYTES_MAX = 16 << 20;
 
@@ -22,7 +23,7 @@ function checkLimits(count: number, bytes: number): void {
 /** The jobs that are enqueued with an attempt's success. */
 export class Children {
   readonly #builder: SpecBuilder;
-  readonly #children: { spec: JobSpecJson; trace: Carrier }[] = [];
+  #children: { spec: JobSpecJson; trace: Carrier; size: number; caller: Execution | undefined }[] = [];
   #bytes = 0;
 
   constructor(
@@ -32,12 +33,19 @@ export class Children {
     this.#builder = new SpecBuilder(scope);
   }
 
-  add(request: JobRequest): void {
+  /** `caller` is the step function that adds the job, if any. */
+  add(request: JobRequest, caller: Execution | undefined): void {
     const spec = this.#builder.nested(request, "a child job", newId());
-    const bytes = this.#bytes + sizeOf(spec);
+    const size = sizeOf(spec);
+    const bytes = this.#bytes + size;
     checkLimits(this.#children.length + 1, bytes);
-    this.#children.push({ spec, trace: traceChild(spec, this.inherited) });
+    this.#children.push({ spec, trace: traceChild(spec, this.inherited), size, caller });
     this.#bytes = bytes;
+  }
+
+  drop(matches: (caller: Execution | undefined) => boolean): void {
+    this.#children = this.#children.filter(({ caller }) => !matches(caller));
+    this.#bytes = this.#children.reduce((sum, { size }) => sum + size, 0);
   }
 
   /** Completes the specs. Trace contexts are added last, so that they use only the space that remains. */

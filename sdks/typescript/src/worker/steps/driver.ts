@@ -34,6 +34,8 @@ export interface Awaiter {
   readonly name: string;
   /** Whether the call belongs to a function step, which a run finishes even after the handler has returned. */
   readonly isFunction?: boolean;
+  /** Whether the call can pass a signal to the handler. */
+  readonly isSignal?: boolean;
   /** Returns `undefined` once the call can continue. */
   blockedOn?(): Suspension | undefined;
   /** The position of the call's outcome. Without one, the call continues without waiting for earlier outcomes. */
@@ -78,6 +80,8 @@ export class Driver {
   interruption: Interruption | undefined;
   /** Set when the handler and its middleware have returned. The job is not suspended after that. */
   closed = false;
+  /** Set when the handler has called `continueWith`. */
+  hasContinued = false;
 
   /** `beforeSuspending` may call `interrupt` to prevent the suspension. */
   constructor(
@@ -146,6 +150,8 @@ export class Driver {
   async receive<T>(awaiter: Awaiter, read: () => T | Promise<T>): Promise<T> {
     const isTurn = await new Promise<boolean>((resolve, reject) => {
       if (this.#ended || (this.interruption && !awaiter.isFunction)) return resolve(this.late.reject(awaiter.name));
+      // The signal would count as read, although the result or the next input cannot include it.
+      if (awaiter.isSignal && (this.#exit || this.closed || this.hasContinued)) return;
       const branch = { awaiter, position: 0, resolve, reject };
       if (awaiter.blockedOn?.()) this.#blocked.add(branch);
       else this.#enqueue(branch);
@@ -241,9 +247,9 @@ export class Driver {
     const outcomeStored = next !== undefined && next.position <= (write?.position ?? Infinity);
     const gapEnd = outcomeStored ? this.#gapEnd(next.position) : undefined;
     const isQuiet = !next && this.#inFlight === 0 && this.#blocked.size > 0;
-    const lingerEnd = isQuiet ? this.linger.end(this.#awaitedChildren()) : undefined;
+    const lingerEnd = isQuiet ? this.linger.end(() => this.#expectsChild()) : undefined;
     // A step that awaits its next try suspends the job even after the handler has returned.
-    const awaitsTry = !this.closed && [...(exit ? this.#blocked : [])].some(({ awaiter }) => awaiter.isFunction);
+    const awaitsTry = !this.closed && exit !== undefined && this.#awaitsTry();
     const decision = decide({
       // After the other stops, the functions finish and the job is suspended.
       stopFindsWaits: stop?.reason === "leaseLost" && this.#blocked.size > 0 && this.isRunningFunction(),
@@ -270,6 +276,8 @@ export class Driver {
         this.#exit = undefined;
         return exit ? this.#finishExit(exit) : this.end();
       case "wait":
+        // A running function must not delay the next try of another step, whose result it may need.
+        if (this.isRunningFunction() && this.#awaitsTry()) void this.linger.poll(Infinity, this.wake);
         return this.#watch(lingerEnd, Math.min(gapEnd ?? Infinity, (!isQuiet && exit?.deadline) || Infinity));
       default:
         this.beforeSuspending();
@@ -325,8 +333,20 @@ export class Driver {
     this.owner.host.lingering.delete(this.schedule);
   }
 
-  #awaitedChildren(): string[] {
-    return this.awaited.flatMap((id) => this.journal.record(id)?.childId ?? []);
+  #awaitsTry(): boolean {
+    for (const { awaiter } of this.#blocked) if (awaiter.isFunction) return true;
+    return false;
+  }
+
+  /** Whether a branch awaits a child for which the worker has a slot. */
+  #expectsChild(): boolean {
+    for (const { awaiter } of this.#blocked) {
+      for (const id of awaiter.blockedOn?.()?.steps ?? []) {
+        const childId = this.journal.record(id)?.childId;
+        if (childId && this.owner.host.hasFreeSlot([childId])) return true;
+      }
+    }
+    return false;
   }
 
   /** The job resumes as soon as any branch may be able to continue. */

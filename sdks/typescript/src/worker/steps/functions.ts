@@ -9,6 +9,10 @@ export interface Execution {
   readonly outer: Execution | undefined;
   /** The name of this step or a nested one, if its function has called `onSuccess`. */
   followUpStep?: string;
+  /** The steps that the function has called at any depth, with a promise for the end of each that had to run. */
+  nested?: Map<string, Promise<void> | undefined>;
+  /** Whether the step's final outcome is stored. */
+  isStored?: boolean;
   /** Aborts on a stop, and when this step or one around it times out. Undefined if none of them has a timeout. */
   signal?: AbortSignal;
 }
@@ -16,6 +20,13 @@ export interface Execution {
 const currentExecution = new AsyncLocalStorage<Execution>();
 /** The number of step functions that are running in any job. */
 let runningInProcess = 0;
+
+function ignore(): void {}
+
+/** Whether the next try repeats a call that `caller` made in the failed try. It skips nested steps that are stored. */
+export function isRepeated(caller: Execution | undefined, failed: Execution): boolean {
+  return caller !== undefined && !caller.isStored && (caller === failed || isRepeated(caller.outer, failed));
+}
 
 export class Functions {
   readonly #running = new Set<Execution>();
@@ -56,8 +67,15 @@ export class Functions {
     }
   }
 
-  noteStored({ followUpStep }: Execution): void {
-    this.storedFollowUpStep ??= followUpStep;
+  noteStored(execution: Execution): void {
+    execution.isStored = true;
+    this.storedFollowUpStep ??= execution.followUpStep;
+  }
+
+  /** Notes a step call, if a function has made it. */
+  noteNested(name: string, running?: Promise<unknown>): void {
+    for (let execution = this.caller; execution; execution = execution.outer)
+      (execution.nested ??= new Map()).set(name, running?.then(ignore, ignore));
   }
 
   /** Notes a call of `onSuccess`. A replay skips that call if the calling step or any step around it is stored. */

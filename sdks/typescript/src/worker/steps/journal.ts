@@ -62,7 +62,7 @@ export class Journal {
     return Infinity;
   }
 
-  /** The result of a function that succeeded in an earlier run. */
+  /** The result of a function that succeeded in an earlier run, or that is nested. */
   result(name: string): Uint8Array | undefined {
     return this.#results.get(name);
   }
@@ -82,6 +82,13 @@ export class Journal {
     }
     if (this.#uncalled.length > uncalled) this.#sortUncalled();
     return records.some(({ type }) => type !== "STEP_TYPE_FUNCTION");
+  }
+
+  /** Adds a nested function that this run has stored, so that the next try of the step around it finds the outcome. */
+  addNested(record: StepRecordJson, result: Uint8Array): void {
+    const state = record.error ? "STEP_STATE_FAILED" : "STEP_STATE_SUCCEEDED";
+    this.#records.set(keyOf(record), { ...record, type: "STEP_TYPE_FUNCTION", state });
+    if (!record.error) this.#results.set(record.name ?? "", result);
   }
 
   /** Notes a call. Returns the position of the step if it is completed and ordered, and otherwise infinity. */
@@ -121,7 +128,7 @@ export class Journal {
     this.#usedNames.add(name);
   }
 
-  /** Frees the name of a step that was not stored, so that the handler can try it again. */
+  /** Frees the name of a step, so that the handler or the next try can call it again. */
   release(name: string): void {
     this.#usedNames.delete(name);
   }

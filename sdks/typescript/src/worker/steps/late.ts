@@ -86,12 +86,15 @@ export class LateCalls {
   note(): void {
     const { job, host, layers } = this.owner;
     if (this.#noted || !this.#interruption?.suspension || layers.isUnwinding) return;
-    this.#noted = true;
-    if (!host.amend || !hasLevel6(job)) return this.#warn();
+    if (!host.amend || !hasLevel6(job)) {
+      this.#noted = true;
+      return this.#warn();
+    }
     const { time, quietSince = now() } = this.linger;
     // Middleware would make the same call after every suspension.
     this.#keepsRecheck = layers.isActive && time >= MIDDLEWARE_LINGER;
     if (this.#keepsRecheck) return;
+    this.#noted = true;
     const limit = Math.min(job.timeout, MONTH);
     const least = layers.isActive ? MIDDLEWARE_LINGER : LINGER_MIN;
     const linger = Math.round(Math.min(Math.max(least, 2 * time, 2 * (now() - quietSince)), limit));

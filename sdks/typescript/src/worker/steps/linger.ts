@@ -53,16 +53,15 @@ export class Linger {
     this.#failureEnd = now() + Math.min(FAILURE_TIME, this.owner.timeLeft() / 2);
   }
 
-  /** The time at which a quiet run suspends. `children` are the ids of the jobs that it awaits. */
-  end(children: readonly string[]): number {
+  /** The time at which a quiet run suspends. */
+  end(expectsChild: () => boolean): number {
     const { owner } = this;
     const since = (this.quietSince ??= now());
     if (this.isCutShort) return this.#failureEnd;
-    const expectsChild = this.#canPoll && children.length > 0 && owner.host.hasFreeSlot(children);
     return Math.max(
       this.#failureEnd,
       Math.min(since + this.time, owner.timeAtShare(LINGER_SHARE)),
-      expectsChild ? Math.min(since + CHILD_TIME, owner.timeAtShare(CHILD_SHARE)) : 0,
+      this.#canPoll && expectsChild() ? Math.min(since + CHILD_TIME, owner.timeAtShare(CHILD_SHARE)) : 0,
     );
   }
 

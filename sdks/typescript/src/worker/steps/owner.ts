@@ -4,6 +4,7 @@ import type { Host } from "../messages.js";
 import type { JobStopped } from "../outcome.js";
 import type { StartedJob } from "../start.js";
 import type { CheckpointGuard } from "./checkpoints.js";
+import type { Execution } from "./functions.js";
 
 /** The attempt to which the steps belong. */
 export interface StepOwner {
@@ -30,6 +31,8 @@ export interface StepOwner {
   isGrouped(): boolean;
   /** Undefined until the handler calls `resume`. */
   checkpointGuard(): CheckpointGuard | undefined;
+  /** Removes the jobs that the matching functions have passed to `onSuccess`. */
+  dropFollowUps(matches: (caller: Execution | undefined) => boolean): void;
 }
 
 /** Whether the cluster supports the features of release 0.5. An older node rejects requests that contain their fields. */

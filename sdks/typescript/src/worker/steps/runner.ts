@@ -13,11 +13,12 @@ import { describe, isControlFlow, JobStopped, Permanent, Retry, sealFailure } fr
 import { encodeValue, sealValue, STEP_LIMIT } from "../values.js";
 import type { Driver } from "./driver.js";
 import { rejected, StepTimedOut } from "./errors.js";
-import type { Execution, Functions } from "./functions.js";
+import { type Execution, type Functions, isRepeated } from "./functions.js";
 import { isCompleted, type Journal } from "./journal.js";
 import type { StopLatch } from "./latch.js";
 import type { Opener, Opening } from "./opener.js";
 import { hasLevel6, type StepOwner } from "./owner.js";
+import type { Permits } from "./permits.js";
 import { delayStep } from "./requests.js";
 import { delayAfter, type Policy, tryName } from "./retries.js";
 
@@ -41,6 +42,8 @@ export interface RunnerContext {
   readonly opener: Opener;
   readonly latch: StopLatch;
   readonly functions: Functions;
+  /** Limits the concurrent requests that store steps. */
+  readonly storing: Permits;
   /** Whether a step that is called now is stored as ordered. */
   readonly isOrdered: boolean;
   /** Returns a promise that never resolves if the step must not start. */
@@ -106,11 +109,22 @@ export class StepRunner {
       const retried = failedName !== undefined && !(thrown instanceof Permanent);
       const result = hasLevel6(job) ? NO_BYTES : new Uint8Array(REJECTED_RESULT_BYTES);
       const record = await this.#keep(execution, retried ? failedName : name, result, duration(), error);
-      return retried ? { retryAfter: thrown instanceof Retry ? thrown.after : undefined } : { record };
+      if (!retried) return { record };
+      await this.#discard(execution);
+      return { retryAfter: thrown instanceof Retry ? thrown.after : undefined };
     }
     const plain = encodeValue(`step "${name}"`, value);
     const sealed = sealValue(scope.codec, job, `result of step "${name}"`, plain, STEP_LIMIT);
     return { record: await this.#keep(execution, name, sealed, duration()), result: decodeJson("result", plain) };
+  }
+
+  /** Frees the names of a failed try's nested steps, and drops the follow-up jobs that the next try adds again. */
+  async #discard(failed: Execution): Promise<void> {
+    for (const [name, finished] of failed.nested ?? []) {
+      await finished;
+      this.steps.journal.release(name);
+    }
+    this.steps.owner.dropFollowUps((caller) => isRepeated(caller, failed));
   }
 
   /** JavaScript cannot interrupt a function, so a timeout aborts its signal and takes effect when it has returned. */
@@ -140,22 +154,27 @@ export class StepRunner {
     duration: string,
     error?: KeepStepRequestJson["error"],
   ): Promise<StepRecordJson> {
-    const { owner, journal, driver, functions } = this.steps;
+    const { owner, journal, driver, functions, storing } = this.steps;
     const { job } = owner;
     const retried = name !== this.name;
     const step = { name, result: toBase64(result) };
     const request: KeepStepRequestJson = { jobId: job.id, fence: String(job.fence), step, error };
     if (hasLevel6(job)) {
       request.step = { ...step, ordered: this.#ordered && !retried };
-      Object.assign(request, { afterPosition: journal.position, duration, retried });
+      Object.assign(request, { duration, retried });
     }
     try {
-      const send = () => callWithCapacity(owner, WorkerService.method.keepStep, request);
-      const { position, steps = [] } = await driver.write(send);
+      const send = () => {
+        if (hasLevel6(job)) request.afterPosition = journal.position;
+        return callWithCapacity(owner, WorkerService.method.keepStep, request);
+      };
+      const { position, steps = [] } = await driver.write(() => storing.run(send));
       if (!retried) functions.noteStored(execution);
       if (journal.merge(steps)) driver.wake();
       // An older cluster reports no position, so the outcome follows all that are known.
-      return { name, error, position: position || journal.latest + 0.5 };
+      const record = { name, error, position: position || journal.latest + 0.5 };
+      if (execution.outer) journal.addNested(record, result);
+      return record;
     } catch (cause) {
       if (cause instanceof JobStopped) throw cause;
       throw rejected(`Step "${name}" could not be stored`, cause, error !== undefined && cannotRecordErrors(cause));

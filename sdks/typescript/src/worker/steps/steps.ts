@@ -14,9 +14,13 @@ import { Journal } from "./journal.js";
 import { StopLatch } from "./latch.js";
 import { Opener } from "./opener.js";
 import { hasLevel6, type StepOwner } from "./owner.js";
+import { Permits } from "./permits.js";
 import { policyOf } from "./retries.js";
 import { type RunnerContext, type StepFunction, StepRunner, type Stored } from "./runner.js";
 import { ignoreUnhandledStops, StepPromise } from "./unawaited.js";
+
+/** Each response lists the steps that were stored after its request was sent, so this also limits its size. */
+const STORING_MAX = 16;
 
 /** A call of `step`. If it has failed, it has either an error or the record of a stored error. */
 interface Call {
@@ -35,6 +39,7 @@ export class Steps implements RunnerContext {
   readonly opener: Opener;
   readonly functions = new Functions();
   readonly failures = new Failures();
+  readonly storing = new Permits(STORING_MAX);
   #hasTimedOut = false;
   readonly #failedCalls = new Set<Call>();
   /** Set when the attempt's outcome no longer depends on further steps. */
@@ -103,13 +108,16 @@ export class Steps implements RunnerContext {
     });
     if (policy.attempts > 1) this.checkCanWait(isNested);
     journal.claim(name, "STEP_TYPE_FUNCTION");
+    this.functions.noteNested(name);
     driver.noteCall({ name });
     let outcome: Stored | undefined;
     try {
       outcome = this.#replay(name);
       if (!outcome) {
         this.failures.noteNewStep();
-        outcome = await new StepRunner(this, name, work, policy).run();
+        const running = new StepRunner(this, name, work, policy).run();
+        this.functions.noteNested(name, running);
+        outcome = await running;
         latch.complete({ name });
       }
     } catch (error) {
@@ -128,7 +136,7 @@ export class Steps implements RunnerContext {
     return isNested ? read() : driver.receive({ name, isFunction: true, position: () => record.position ?? 0 }, read);
   }
 
-  /** The outcome that an earlier run has stored. */
+  /** The outcome that an earlier run or try has stored. */
   #replay(name: string): Stored | undefined {
     const record = this.journal.record({ name });
     const stored = this.journal.result(name);

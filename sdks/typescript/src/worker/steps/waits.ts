@@ -121,6 +121,7 @@ export class Waits {
     this.#steps.checkCanWait();
     const { journal, driver } = this.#steps;
     if (!driver.isOver) journal.claim(name, type);
+    this.#steps.functions.noteNested(name);
     try {
       return this.#create({ name }, describe, output);
     } catch (error) {
@@ -206,7 +207,8 @@ export class Waits {
       return Math.max(0, ...opened, ...needed.map((entry) => this.#record(entry).position ?? 0));
     };
     const name = entries[0]?.id.name ?? "";
-    return driver.receive({ name, blockedOn: () => this.#blockedOn(entries, need), position }, () => {
+    const isSignal = !isNested && need !== "none" && entries.some(({ id }) => id.signalNumber);
+    return driver.receive({ name, isSignal, blockedOn: () => this.#blockedOn(entries, need), position }, () => {
       const failed = failure();
       if (failed?.error instanceof JobStopped) latch.observe();
       if (failed) throw failed.error;
