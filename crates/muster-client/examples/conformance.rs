@@ -2,6 +2,8 @@
 
 #[path = "conformance/durable.rs"]
 mod durable;
+#[path = "conformance/entity.rs"]
+mod entity;
 #[path = "conformance/generated.rs"]
 mod generated;
 
@@ -56,6 +58,7 @@ struct Request {
     bytes: String,
     #[serde(default)]
     compress: bool,
+    signal: Option<Value>,
 }
 
 fn emit(event: Value) {
@@ -158,6 +161,7 @@ async fn work(client: Client) -> Result<(), Box<dyn Error>> {
         .drain(Duration::from_secs(setting("CONFORMANCE_DRAIN")?.into()))
         .handler(|_: Noop, _: Context| async { Ok::<(), JobError>(()) })
         .handler(durable::handle)
+        .handler(entity::handle)
         .handler(generated::handle)
         .fallback_handler(handle)
         .build()?;
@@ -173,12 +177,21 @@ async fn work(client: Client) -> Result<(), Box<dyn Error>> {
 async fn enqueue(client: Client, number: u64, job: RawJob, options: Enqueue) {
     match client.enqueue_raw(job, options).await {
         Ok(job) => emit(json!({"event": "enqueued", "number": number, "id": job.id, "existed": job.existed})),
-        Err(error) => {
-            let event = if error.is_unknown() { "unknown" } else { "not_done" };
-            let reason = error.reason().map(|reason| reason.reason.as_str());
-            emit(json!({"event": event, "number": number, "reason": reason}));
-        }
+        Err(error) => emit_error(number, &error),
     }
+}
+
+async fn signal(client: Client, number: u64, key: String, payload: Value) {
+    match entity::send(&client, key, &payload).await {
+        Ok(id) => emit(json!({"event": "signalled", "number": number, "id": id})),
+        Err(error) => emit_error(number, &error),
+    }
+}
+
+fn emit_error(number: u64, error: &muster_client::Error) {
+    let event = if error.is_unknown() { "unknown" } else { "not_done" };
+    let reason = error.reason().map(|reason| reason.reason.as_str());
+    emit(json!({"event": event, "number": number, "reason": reason}));
 }
 
 async fn produce(client: Client) -> Result<(), Box<dyn Error>> {
@@ -186,6 +199,11 @@ async fn produce(client: Client) -> Result<(), Box<dyn Error>> {
     // Reading blocks only the main thread. The calls run on the runtime's worker threads.
     for line in std::io::stdin().lines() {
         let request: Request = serde_json::from_str(&line?)?;
+        if let Some(payload) = request.signal {
+            let key = request.key.unwrap_or_default();
+            calls.spawn(signal(client.clone(), request.number, key, payload));
+            continue;
+        }
         let (data, content_type) = match request.json {
             Some(value) => (serde_json::to_vec(&value)?, "application/json"),
             None => (BASE64_STANDARD.decode(request.bytes)?, "application/octet-stream"),

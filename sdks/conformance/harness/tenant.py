@@ -15,6 +15,14 @@ from .durable import Operation, json_payload
 
 M = TypeVar("M", bound=Message)
 
+_LIVE = (
+    pb.JOB_STATE_SCHEDULED,
+    pb.JOB_STATE_BLOCKED,
+    pb.JOB_STATE_AVAILABLE,
+    pb.JOB_STATE_RUNNING,
+    pb.JOB_STATE_RETRYING,
+)
+
 
 class Tenant:
     def __init__(self, channel: grpc.Channel, **settings: Any) -> None:
@@ -48,14 +56,21 @@ class Tenant:
         request = events_pb2.PublishEventRequest(name=name, key=key, payload=json_payload(payload))
         self._call("Event", request, events_pb2.PublishEventResponse)
 
-    def redrive(self, job_id: str) -> str:
-        return self._call("Job", pb.RedriveJobRequest(id=job_id), pb.RedriveJobResponse).job.id
+    def redrive(self, job_id: str, keep_steps: bool = False) -> str:
+        return self._call("Job", pb.RedriveJobRequest(id=job_id, keep_steps=keep_steps), pb.RedriveJobResponse).job.id
 
     def get(self, job_id: str) -> pb.Job:
         return self._call("Job", pb.GetJobRequest(id=job_id), pb.GetJobResponse).job
 
-    def jobs(self) -> list[pb.Job]:
-        return list(self._call("Job", pb.ListJobsRequest(page_size=1_000), pb.ListJobsResponse).jobs)
+    def jobs(self, only_live: bool = False) -> list[pb.Job]:
+        request = pb.ListJobsRequest(page_size=1_000, states=_LIVE if only_live else ())
+        jobs: list[pb.Job] = []
+        while True:
+            page = self._call("Job", request, pb.ListJobsResponse)
+            jobs += page.jobs
+            if not page.next_page_token:
+                return jobs
+            request.page_token = page.next_page_token
 
     def suspended(self, job_id: str, after: str | None = None) -> pb.Job:
         """Waits until a job is suspended, and until the step `after` has completed."""

@@ -14,17 +14,15 @@ from harness.program import Program
 from harness.vectors import VECTORS
 from muster_harness import TIMEOUT, Cluster
 
-# The constructs and checks of generated programs for which the clients give no guarantee.
-UNSUPPORTED = "completed,first,limit,order,sleep"
-
 
 def pytest_addoption(parser):
     parser.addoption("--program", action="append", default=[], metavar="NAME=COMMAND", help="a client's test program")
     parser.addoption("--outage", type=float, default=60, metavar="SECONDS", help="the soak test's cluster outage")
     parser.addoption("--job-seconds", type=int, default=180, metavar="SECONDS", help="the duration of long jobs")
+    parser.addoption("--signals", type=int, default=20_000, help="the number of signals that entities receive")
     add = parser.getgroup("generated programs").addoption
     add("--cases", type=int, default=100, help="the number of programs for each client")
-    add("--without", default=UNSUPPORTED, metavar="NAMES", help="the constructs and checks to omit")
+    add("--without", default="", metavar="NAMES", help="the constructs and checks to omit")
     add("--stall", type=float, default=TIMEOUT, metavar="SECONDS", help="the silence after which jobs count as stuck")
     add("--shrink", action="store_true", help="reduce the smallest failing program of each check")
 

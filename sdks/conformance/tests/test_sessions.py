@@ -16,7 +16,7 @@ SHORT_TTL = 6
 def test_rule_01_hello_describes_the_worker(connect):
     _, session = connect(slots=3, prefetch=2)
     kinds = {kind.kind: (kind.min_version, kind.max_version) for kind in session.hello.kinds}
-    assert (set(kinds), kinds["noop"]) == ({"*", "noop", "durable", "generated"}, (1, 2))
+    assert (set(kinds), kinds["noop"]) == ({"*", "noop", "durable", "entity", "generated"}, (1, 2))
     assert (session.tenant, session.hello.slots) == (TENANT, 3)
     assert session.hello.message_bytes_max > 16 << 20
     session.expect_credits(5)

@@ -14,6 +14,7 @@ from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
 
+from conformance_entity import apply_signals
 from conformance_generated import Interpreter
 
 import muster
@@ -193,6 +194,11 @@ def durable(script: list[dict[str, Any]]) -> list[Any]:
     return list(map(Script().run, script))
 
 
+@app.job("entity")
+def entity(key: str) -> None:
+    apply_signals(key, emit)
+
+
 @app.job("generated")
 async def generated(program: dict[str, Any], items: set[str], limiter: str, trap_file: str) -> Any:
     interpreter = Interpreter(items, limiter, trap_file, generated, emit)
@@ -218,6 +224,11 @@ def work() -> None:
         sys.exit(1)
 
 
+def emit_error(request: dict[str, Any], error: muster.ClusterError) -> None:
+    event = "unknown" if isinstance(error, muster.OutcomeUnknown) else "not_done"
+    emit(event, number=request["number"], reason=error.reason)
+
+
 def enqueue(request: dict[str, Any]) -> None:
     payload = request["json"] if "json" in request else base64.b64decode(request["bytes"])
     options: muster.Options = {"id": request.get("id"), "key": request.get("key"), "compress": request.get("compress")}
@@ -226,8 +237,7 @@ def enqueue(request: dict[str, Any]) -> None:
     except muster.InvalidArgument:
         emit("invalid", number=request["number"])
     except muster.ClusterError as error:
-        event = "unknown" if isinstance(error, muster.OutcomeUnknown) else "not_done"
-        emit(event, number=request["number"], reason=error.reason)
+        emit_error(request, error)
     else:
         emit("enqueued", number=request["number"], id=job.id, existed=job.existed)
         if request.get("result"):
@@ -237,9 +247,18 @@ def enqueue(request: dict[str, Any]) -> None:
                 emit("failed", number=request["number"])
 
 
+def signal(request: dict[str, Any]) -> None:
+    start = entity.using(unique=muster.Unique(request["key"])).prepare(request["key"])
+    try:
+        emit("signalled", number=request["number"], id=app.signal_with_start(start, "add", request["signal"]).id)
+    except muster.ClusterError as error:
+        emit_error(request, error)
+
+
 def produce() -> None:
     with ThreadPoolExecutor(16) as threads:
-        for call in [threads.submit(enqueue, json.loads(line)) for line in sys.stdin]:
+        requests = map(json.loads, sys.stdin)
+        for call in [threads.submit(signal if "signal" in request else enqueue, request) for request in requests]:
             call.result()
 
 

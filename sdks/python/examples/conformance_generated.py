@@ -3,8 +3,10 @@
 import asyncio
 import collections
 import os
+import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 import muster
@@ -12,6 +14,7 @@ import muster
 Node = dict[str, Any]
 
 _PERMITS = 2
+_BACKOFF = muster.Backoff.fixed(0.01)
 _limiters: dict[str, asyncio.Semaphore] = collections.defaultdict(lambda: asyncio.Semaphore(_PERMITS))
 
 
@@ -25,9 +28,14 @@ class Interpreter:
     _job: muster.Context = field(default_factory=muster.current)
     _spawned: list["asyncio.Task[Any]"] = field(default_factory=list)
     _has_step_raised: bool = False
+    _started: float = field(default_factory=time.monotonic)
+
+    def __post_init__(self) -> None:
+        self._is_new_code = not os.path.exists(self.trap_file)
 
     def trace(self, event: str, name: str = "", value: object = None) -> None:
-        self.emit(event, job=self._job.id, fence=str(self._job.fence), name=name, value=value)
+        seconds = time.monotonic() - self._started
+        self.emit(event, job=self._job.id, fence=str(self._job.fence), name=name, value=value, seconds=seconds)
 
     async def run(self, node: Node, value: Any) -> Any:
         match node["op"]:
@@ -45,6 +53,13 @@ class Interpreter:
             case "each":
                 for child, item in zip(node["body"], self.items, strict=False):
                     await self.run(child, item)
+            case "added" | "reordered":
+                old = [] if node["op"] == "added" else node["body"]
+                for child in node["body"][::-1] if self._is_new_code else old:
+                    await self.run(child, value)
+            case "hook":
+                failed = self._job.failed_job
+                return failed and {"id": failed.id, "steps": list(failed.steps)}
             case "limit":
                 async with _limiters[self.limiter]:
                     return await self._sequence(node, value)
@@ -105,6 +120,9 @@ class Interpreter:
     async def _call(self, node: Node) -> Any:
         job = self._job
         match node["op"]:
+            case "step" if "attempts" in node:
+                attempts = node["attempts"]
+                return await job.astep(node["name"], lambda: self._function(node), attempts=attempts, backoff=_BACKOFF)
             case "step":
                 return await job.astep(node["name"], lambda: self._function(node), record_errors="record" in node)
             case "race":
@@ -121,9 +139,16 @@ class Interpreter:
             await self._trap(step)
         else:
             await asyncio.sleep(step.get("ms", 0) / 1000)
-        if step.get("fail") == "always" or (step.get("fail") == "once" and self._job.attempt == 1):
+        if self._fails(step):
             raise RuntimeError("broken")
         return step["name"]
+
+    def _fails(self, step: Node) -> bool:
+        marker = Path(f"{self.trap_file}.{self._job.id}.{step['name']}")
+        if step.get("fail") == "first" and not marker.exists():
+            marker.touch()
+            return True
+        return step.get("fail") == "always" or (step.get("fail") == "once" and self._job.attempt == 1)
 
     async def _trap(self, step: Node) -> None:
         self.trace("trapped", step["name"])
@@ -145,7 +170,9 @@ class Interpreter:
                 return await self._job.alisten(wait["name"])
             case "child":
                 program = {"op": "sequence", "body": wait["body"]}
-                child = self.definition.prepare(program, self.items, self.limiter, self.trap_file)
+                rest = self.items, self.limiter, self.trap_file
+                hook = self.definition.prepare({"op": "hook"}, *rest) if wait.get("hook") else None
+                child = self.definition.using(on_failure=hook).prepare(program, *rest)
                 return await self._job.astart(wait["name"], child)
             case op:
                 raise muster.Permanent(f"unknown operation {op}")

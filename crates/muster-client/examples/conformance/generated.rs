@@ -1,14 +1,15 @@
 //! The handler of the kind `generated`, which interprets a program with Tokio's and `futures`' own concurrency.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::{BoxFuture, join_all, select_all, try_join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, TryStreamExt};
-use muster_client::{AnyStep, Context, Job, JobError};
+use muster_client::{AnyStep, Backoff, ChildJob, Context, Enqueue, Job, JobError, StepOptions};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -21,6 +22,7 @@ use crate::emit;
 type Outcome = Result<Value, JobError>;
 
 const PERMITS: usize = 2;
+const BACKOFF: Backoff = Backoff::Fixed(Duration::from_millis(10));
 static LIMITERS: Mutex<BTreeMap<String, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -37,7 +39,12 @@ impl Job for Generated {
 }
 
 pub async fn handle(job: Generated, context: Context) -> Outcome {
-    let interpreter = Interpreter { job, context };
+    let interpreter = Interpreter {
+        is_new_code: !Path::new(&job.trap_file).exists(),
+        started: Instant::now(),
+        job,
+        context,
+    };
     interpreter.trace("run", "", &Value::Null);
     interpreter.run(&interpreter.job.program, Value::Null).await
 }
@@ -54,12 +61,15 @@ fn duration(node: &Value) -> Duration {
 struct Interpreter {
     job: Generated,
     context: Context,
+    is_new_code: bool,
+    started: Instant,
 }
 
 impl Interpreter {
     fn trace(&self, event: &str, name: &str, value: &Value) {
         let (job, fence) = (self.context.job_id(), self.context.fence().to_string());
-        emit(json!({"event": event, "job": job, "fence": fence, "name": name, "value": value}));
+        let seconds = self.started.elapsed().as_secs_f64();
+        emit(json!({"event": event, "job": job, "fence": fence, "name": name, "value": value, "seconds": seconds}));
     }
 
     fn run<'a>(&'a self, node: &'a Value, input: Value) -> BoxFuture<'a, Outcome> {
@@ -90,6 +100,19 @@ impl Interpreter {
                     }
                     Ok(input)
                 }
+                "added" | "reordered" => {
+                    let mut children: Vec<&Value> = body(node).iter().collect();
+                    if self.is_new_code {
+                        children.reverse();
+                    } else if node["op"] == "added" {
+                        children.clear();
+                    }
+                    for child in children {
+                        self.run(child, input.clone()).await?;
+                    }
+                    Ok(input)
+                }
+                "hook" => Ok(self.describe_failed_job()),
                 "limit" => {
                     let _permit = self.limiter().acquire_owned().await?;
                     self.sequence(node, input).await
@@ -125,6 +148,21 @@ impl Interpreter {
         Ok(value)
     }
 
+    fn describe_failed_job(&self) -> Value {
+        self.context.failed_job().map_or(Value::Null, |failed| {
+            let steps = failed.steps.iter().filter(|step| step.signal_number.is_none());
+            let names: Vec<&str> = steps.map(|step| step.name.as_str()).collect();
+            json!({"id": failed.id, "steps": names})
+        })
+    }
+
+    fn with_program(&self, program: Value) -> Generated {
+        Generated {
+            program,
+            ..self.job.clone()
+        }
+    }
+
     fn limiter(&self) -> Arc<Semaphore> {
         let mut limiters = LIMITERS.lock();
         let entry = limiters.entry(self.job.limiter.clone());
@@ -146,6 +184,11 @@ impl Interpreter {
     async fn call(&self, node: &Value) -> Outcome {
         let (context, name) = (&self.context, text(node, "name"));
         match text(node, "op") {
+            "step" if node["attempts"].is_u64() => {
+                let attempts = serde_json::from_value(node["attempts"].clone())?;
+                let options = StepOptions::new().attempts(attempts).backoff(BACKOFF);
+                context.step_with(name, options, || self.function(node)).await
+            }
             "step" if node["record"] == true => context.step_recording_errors(name, || self.function(node)).await,
             "step" => context.step(name, || self.function(node)).await,
             "gather" | "race" => self.combine(node).await,
@@ -169,7 +212,12 @@ impl Interpreter {
         } else {
             sleep(duration(step)).await;
         }
-        if step["fail"] == "always" || (step["fail"] == "once" && self.context.attempt() == 1) {
+        let fails = match text(step, "fail") {
+            "once" => self.context.attempt() == 1,
+            "first" => File::create_new(format!("{}.{}.{name}", self.job.trap_file, self.context.job_id())).is_ok(),
+            fail => fail == "always",
+        };
+        if fails {
             return Err(JobError::retry("broken"));
         }
         Ok(json!(name))
@@ -195,11 +243,13 @@ impl Interpreter {
             "timer" => context.timer(name, duration(wait)).await.map(Handle::Timer),
             "signal" => context.listen(name, None).await.map(Handle::Message),
             "child" => {
-                let child = Generated {
-                    program: json!({"op": "sequence", "body": wait["body"]}),
-                    ..self.job.clone()
-                };
-                context.start(name, child).await.map(Handle::Child)
+                let mut options = Enqueue::new();
+                if wait["hook"] == true {
+                    options = options.on_failure(&self.with_program(json!({"op": "hook"})), Enqueue::new())?;
+                }
+                let job = self.with_program(json!({"op": "sequence", "body": wait["body"]}));
+                let child = ChildJob::typed(&job, options)?;
+                context.start_with(name, child).await.map(Handle::Child)
             }
             op => Err(JobError::permanent(format!("unknown operation {op}"))),
         }

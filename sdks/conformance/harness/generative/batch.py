@@ -8,7 +8,7 @@ import collections
 import contextlib
 import signal
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import grpc
@@ -18,7 +18,8 @@ from muster._proto import jobs_pb2 as pb
 from ..durable import json_payload
 from ..program import Event, Program
 from ..tenant import Tenant
-from .cases import ASK, ITEMS, Case, History, Node, Observation, uses, walk
+from .cases import ASK, ITEMS, Case, Node, Observation, uses
+from .histories import Histories
 
 _POLL_SECONDS = 0.1
 
@@ -42,6 +43,7 @@ class Batch:
         self._faults: dict[str, str] = {}
         self._trapped: set[str] = set()
         self._redrives: dict[str, str] = {}
+        self._signals: dict[str, set[str]] = collections.defaultdict(set)
 
     def run(self, cases: list[Case], stop: signal.Signals) -> list[Observation]:
         """`stop` ends the first worker, and is therefore the fault of every trapped job that is not cancelled."""
@@ -52,15 +54,17 @@ class Batch:
                 self._enqueue(item, item.case.program): item for item in observations for _ in range(item.case.copies)
             }
             self._faults = {job: owner.case.fault for job, owner in owners.items()}
-            self._wait(owners, self._is_ready_for_restart)
+            self._wait(lambda: self._live_jobs() <= self._trapped)
             self._count_permits(observations)
         self._trap_file.unlink()
         with self._working(signal.SIGKILL):
-            self._wait(owners, self._finish_or_redrive)
+            unchecked = set(owners)
+            self._wait(lambda: self._finish_or_redrive(unchecked))
             self._count_permits(observations)
-        jobs = {job: self._tenant.get(job) for job in (*owners, *self._redrives.values(), *self._events)}
+        histories = Histories((self._tenant.get(job.id) for job in self._tenant.jobs()), self._events, self._signals)
         for job, owner in owners.items():
-            owner.histories.append(self._history(job, owner.case.program, jobs))
+            ids = [job, self._redrives[job]] if job in self._redrives else [job]
+            owner.histories.append(histories.of(ids, owner.case.program, owner.case.fault))
         return observations
 
     @contextlib.contextmanager
@@ -74,15 +78,20 @@ class Batch:
         self._read_events()
 
     def _enqueue(self, owner: Observation, program: Node) -> str:
+        spec = self._spec(owner, program)
+        spec.on_failure.CopyFrom(self._spec(owner, {"op": "hook"}))
+        return self._tenant.submit(spec)
+
+    def _spec(self, owner: Observation, program: Node) -> pb.JobSpec:
         payload = {"program": program, "items": ITEMS, "limiter": str(id(owner)), "trap_file": str(self._trap_file)}
         spec = pb.JobSpec(kind="generated", payload=json_payload(payload), max_attempts=3, max_crashes=10)
         spec.backoff.fixed.delay.FromMilliseconds(10)
-        return self._tenant.submit(spec)
+        return spec
 
-    def _wait(self, jobs: Iterable[str], is_done: Callable[[str], bool]) -> None:
-        """Responds to the worker's events until all jobs are done, or until the worker has stalled."""
+    def _wait(self, is_done: Callable[[], bool]) -> None:
+        """Responds to the worker's events until the condition holds, or until the worker has stalled."""
         active_at = time.monotonic()
-        while jobs := [job for job in jobs if not is_done(job)]:
+        while not is_done():
             assert self._worker.process.poll() is None, f"the worker exited:\n{self._worker.log()[-4000:]}"
             time.sleep(_POLL_SECONDS)
             if self._read_events():
@@ -105,45 +114,41 @@ class Batch:
         return bool(events)
 
     def _send_requested_signal(self, event: Event) -> None:
-        if event["event"] == "entered" and event["name"].startswith(ASK):
-            name = event["name"].removeprefix(ASK)
+        """A replayed request also counts, because the job that stored it may have finished before the signal came."""
+        job, name = event["job"], event["name"].removeprefix(ASK)
+        if event["event"] in ("entered", "delivered") and name != event["name"] and name not in self._signals[job]:
             with _unless_in_wrong_state():
-                self._tenant.signal(event["job"], name, name, signal_id=name)
+                self._tenant.signal(job, name, name, signal_id=name)
+                self._signals[job].add(name)
 
-    def _is_ready_for_restart(self, job: str) -> bool:
-        return job in self._trapped or self._tenant.get(job).HasField("ended_at")
+    def _live_jobs(self) -> set[str]:
+        return {job.id for job in self._tenant.jobs(only_live=True)}
 
-    def _finish_or_redrive(self, job: str) -> bool:
-        latest = self._tenant.get(self._redrives.get(job, job))
-        if job in self._redrives or latest.state not in (pb.JOB_STATE_DEAD, pb.JOB_STATE_CANCELLED):
-            return latest.HasField("ended_at")
-        # The cluster rejects the redrive while a cancelled child is running.
-        with _unless_in_wrong_state():
-            self._redrives[job] = self._tenant.redrive(job)
-            for event in self._events[job]:
-                self._send_requested_signal(event)
-        return False
+    def _finish_or_redrive(self, unchecked: set[str]) -> bool:
+        """Redrives the finished jobs in `unchecked` that did not succeed, and returns whether no work is left."""
+        live = self._live_jobs()
+        is_done = not live and not unchecked
+        for job in unchecked - live:
+            # The cluster rejects the redrive while a cancelled child is running.
+            with _unless_in_wrong_state():
+                if self._tenant.get(job).state != pb.JOB_STATE_SUCCEEDED:
+                    self._redrives[job] = self._tenant.redrive(job, keep_steps=True)
+                unchecked.remove(job)
+        return is_done
 
     def _count_permits(self, observations: list[Observation]) -> None:
         """Gives the jobs that are still running, such as cancelled children, time to release their permits."""
-        owners = {str(id(owner)): owner for owner in observations if uses(owner.case.program, "limit")}
+        owners = [owner for owner in observations if uses(owner.case.program, "limit")]
         deadline = time.monotonic() + self._stall_seconds
 
-        def is_counted(key: str) -> bool:
-            owner = owners[key]
+        def is_counted(owner: Observation) -> bool:
             free = self._tenant.result(self._enqueue(owner, {"op": "permits"}))
             if time.monotonic() > deadline:
                 owner.free_permits = min(owner.free_permits, free)
             return bool(free >= owner.free_permits)
 
-        self._wait(owners, is_counted)
+        def count() -> bool:
+            owners[:] = [owner for owner in owners if not is_counted(owner)]
+            return not owners
 
-    def _history(self, job: str, program: Node, jobs: dict[str, pb.Job]) -> History:
-        ids = [job, self._redrives[job]] if job in self._redrives else [job]
-        runs: dict[int, list[Event]] = {}
-        for event in (event for each in ids for event in self._events[each]):
-            runs.setdefault(int(event["fence"]), []).append(event)
-        programs = {node["name"]: node | {"op": "sequence"} for node in walk(program) if node["op"] == "child"}
-        started = (child for child in jobs.values() if child.parent in ids)
-        children = [self._history(child.id, programs[child.parent_step], jobs) for child in started]
-        return History(program, [jobs[each] for each in ids], runs, children, self._faults.get(job))
+        self._wait(count)

@@ -29,11 +29,15 @@ class Case:
 @dataclass
 class History:
     program: Node
-    #: The job, followed by its redrive if it has one.
+    #: The job, followed by the job that inherited its steps: its redrive, or the child that a redriven parent started.
     jobs: list[pb.Job]
     #: The events of each run of these jobs, by fence.
     runs: dict[int, list[Event]]
     children: list["History"]
+    #: The failure hooks that the cluster enqueued for these jobs.
+    hooks: list[pb.Job]
+    #: The names of the signals that the cluster acknowledged for these jobs.
+    signals: set[str]
     #: Unset for a child, which its parent may cancel.
     fault: str | None = None
 
@@ -52,5 +56,5 @@ def walk(node: Node, skip: tuple[str, ...] = ()) -> Iterator[Node]:
         yield from walk(child, skip)
 
 
-def uses(program: Node, op: str) -> bool:
-    return any(node["op"] == op for node in walk(program))
+def uses(program: Node, *ops: str) -> bool:
+    return any(node["op"] in ops for node in walk(program))

@@ -4,7 +4,7 @@ import collections
 import itertools
 import json
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from muster._proto import jobs_pb2 as pb
@@ -12,6 +12,9 @@ from muster._proto import jobs_pb2 as pb
 from ..program import Event
 from .cases import PERMITS, History, Observation, uses, walk
 from .reference import Reference
+
+#: A run waits at least this long for a branch that is busy outside a step, and may then deliver in another order.
+_GAP_SECONDS = 2
 
 
 def _values(events: list[Event], event: str) -> dict[str, Any]:
@@ -64,7 +67,7 @@ def _once(history: History) -> Iterator[str]:
         if repeated := stored.intersection(_values(run, "entered")) - {fatal}:
             yield f"the stored steps {repeated} ran again"
         stored.update(_values(run, "delivered"))
-    starts = collections.Counter((child.jobs[0].parent, child.jobs[0].parent_step) for child in history.children)
+    starts = collections.Counter((job.parent, job.parent_step) for child in history.children for job in child.jobs)
     yield from (f"{name} started {count} children" for (_, name), count in starts.items() if count > 1)
 
 
@@ -86,8 +89,6 @@ def _result(history: History) -> Iterator[str]:
 
 
 def _order(history: History) -> Iterator[str]:
-    if uses(history.program, "limit"):
-        return
     reference = Reference(history)
     # A redrive gives the failure that killed the job a new position.
     deliveries = {name: item for name, item in reference.deliveries.items() if name != reference.outcome.failed_step}
@@ -98,6 +99,52 @@ def _order(history: History) -> Iterator[str]:
             yield f"a run received {received}, which is not a prefix of {trace}"
 
 
+def _tries(history: History) -> Iterator[str]:
+    job = history.jobs[-1]
+    for step in (node for node in walk(history.program, skip=("child",)) if "attempts" in node):
+        tries = [record for record in job.timeline if record.retried and record.name.startswith(step["name"] + "~")]
+        has_failed = any(record.name == step["name"] and record.HasField("error") for record in job.timeline)
+        # Every job that inherits an unfinished step has all of its tries again.
+        retries = step["attempts"] - 1
+        if not (retries if has_failed else 0) <= len(tries) <= retries * len(history.jobs):
+            yield f"{step['name']} has {step['attempts']} attempts, but was retried {len(tries)} times"
+
+
+def _without_tries(names: Iterable[str]) -> list[str]:
+    """A client may hide the failed tries of a step from a hook."""
+    return sorted(name for name in names if "~" not in name)
+
+
+def _hooks(history: History) -> Iterator[str]:
+    has_hook = bool(history.fault or history.program.get("hook"))
+    for job in (job for job in history.jobs if job.HasField("ended_at")):
+        hooks = [hook for hook in history.hooks if hook.parent == job.id]
+        if len(hooks) != int(has_hook and job.state != pb.JOB_STATE_SUCCEEDED):
+            yield f"the job is {pb.JobState.Name(job.state)}, and enqueued {len(hooks)} hooks"
+        steps = _without_tries(record.name for record in job.timeline if not record.signal_number)
+        for seen in (json.loads(hook.result or "{}") for hook in hooks):
+            if (seen.get("id"), _without_tries(seen.get("steps", ()))) != (job.id, steps):
+                yield f"the hook of job {job.id} with the steps {steps} received {seen}"
+
+
+def _signals(history: History) -> Iterator[str]:
+    job = history.jobs[-1]
+    records = [record for record in job.timeline if record.signal_number and record.position]
+    names = [record.name for record in records]
+    if wrong := [name for name in history.signals if names.count(name) != 1]:
+        yield f"the acknowledged signals {wrong} are not stored once in {names}"
+    unread = {record.name for record in records if record.unread}
+    if job.unread_signals != len(unread):
+        yield f"the job counts {job.unread_signals} unread signals, but lists {unread}"
+    if job.state == pb.JOB_STATE_SUCCEEDED and history.runs:
+        received = _values(history.runs[max(history.runs)], "delivered")
+        # The value of a race is the name of its winner, which the program does not read.
+        if lost := [name for name in names if name not in {*unread, *received} and name not in received.values()]:
+            yield f"the signals {lost} were neither received nor listed as unread"
+        if both := unread.intersection(received):
+            yield f"the signals {both} were received, but are listed as unread"
+
+
 CHECKS: dict[str, Callable[[History], Iterator[str]]] = {
     "finishes": _finishes,
     "stops": _stops,
@@ -105,18 +152,50 @@ CHECKS: dict[str, Callable[[History], Iterator[str]]] = {
     "once": _once,
     "result": _result,
     "order": _order,
+    "tries": _tries,
+    "hooks": _hooks,
+    "signals": _signals,
 }
+
+
+def _has_reopened_race(history: History) -> bool:
+    """A redrive opens the pending losers of a race again, which moves the race to the end of the order."""
+    names = {wait["name"] for node in walk(history.program) if node["op"] == "race" for wait in node["body"]}
+    opened = {(step.name, step.opened_position) for job in history.jobs for step in job.timeline if step.name in names}
+    return len(opened) > len(dict(opened))
+
+
+def _may_change_order(history: History) -> bool:
+    if uses(history.program, "limit", "added", "reordered") or _has_reopened_race(history):
+        return True
+    # On a slow machine, a short sleep can outlast the wait for its branch.
+    replayed = (event for _, run in sorted(history.runs.items())[1:] for event in _undisturbed(run))
+    is_late = any(event["event"] == "delivered" and event["seconds"] >= _GAP_SECONDS for event in replayed)
+    return is_late and uses(history.program, "sleep")
+
+
+def _with_descendants(histories: list[History]) -> Iterator[History]:
+    for history in histories:
+        yield history
+        yield from _with_descendants(history.children)
+
+
+def _exemptions(history: History) -> set[str]:
+    exempt = {"order"} if _may_change_order(history) else set()
+    if any(
+        uses(each.program, "completed", "first") and _may_change_order(each) for each in _with_descendants([history])
+    ):
+        exempt |= {"inputs", "result"}
+    return exempt
 
 
 def violations(observation: Observation, excluded: frozenset[str]) -> dict[str, str]:
     """Returns the first message of each check that fails for the case's jobs or their descendants."""
     found: dict[str, str] = {}
-    histories = list(observation.histories)
-    while histories:
-        history = histories.pop()
-        histories += history.children
+    for history in _with_descendants(observation.histories):
+        skipped = excluded | _exemptions(history)
         for name, check in CHECKS.items():
-            if name not in excluded and (message := next(check(history), None)):
+            if name not in skipped and (message := next(check(history), None)):
                 found.setdefault(name, message)
     if observation.free_permits != PERMITS:
         found["permits"] = f"{observation.free_permits} of {PERMITS} permits are free"

@@ -46,14 +46,27 @@ class _Scope:
 
     def child(self) -> Node:
         # A child has the default backoff, which is too long for a test.
-        return self.named("child", body=[self.without("retry").any()])
+        return self.child_of(self.without("retry").any())
+
+    def child_of(self, *body: Node) -> Node:
+        # A child with a hook does not pass its steps on, so both forms are needed.
+        return self.named("child", body=list(body), hook=self.rng.random() < 0.4)
 
     def wait(self) -> Node:
         return self.rng.choice((self.timer, self.child))()
 
     def failure(self) -> Node:
-        step = self.named("step", record=True, fail="always")
-        return step if self.rng.random() < 0.7 else self.named("child", body=[step])
+        step = self.named("step", fail="always") | self.rng.choice(({"record": True}, {"attempts": 2}))
+        return step if self.rng.random() < 0.6 else self.child_of(self.step(), step)
+
+    def optional_signal(self) -> Node:
+        """Requests a signal that the program either races against a timer, or never waits for."""
+        signal = self.named("signal")
+        ask = self.step() | {"name": ASK + signal["name"]}
+        race = self.named("race", body=[signal, self.timer()])
+        return _node(
+            "sequence", ask, self.timer() if "race" in self.excluded else self.rng.choice((race, self.timer()))
+        )
 
     def request(self) -> Node:
         signal = self.named("signal")
@@ -74,10 +87,14 @@ CONSTRUCTS: dict[str, Callable[[_Scope], Node]] = {
     "swallow": lambda scope: _node("swallow", scope.without("retry").any()),
     "catch": lambda scope: _node("catch", scope.any(), scope.failure()),
     "retry": lambda scope: scope.named("step", fail="once"),
+    "tries": lambda scope: scope.named("step", attempts=3, fail="first"),
     "child": _Scope.child,
     "gather": lambda scope: scope.named("gather", body=scope.several(scope.wait)),
     "race": lambda scope: scope.named("race", body=scope.several(scope.wait)),
     "request": _Scope.request,
+    "unread": _Scope.optional_signal,
+    "added": lambda scope: _node("added", scope.leaf()),
+    "reordered": lambda scope: _node("reordered", *scope.several(scope.leaf)),
     "each": lambda scope: _node("each", *scope.several(scope.leaf)),
     "limit": lambda scope: _node("limit", scope.step()),
     "sleep": lambda scope: _node("sequence", {"op": "sleep", "ms": scope.rng.choice((5, 200))}, scope.step()),
@@ -93,7 +110,7 @@ def generate(seed: str, excluded: frozenset[str]) -> Case:
     if rng.random() < 0.1:
         program["body"].append(scope.failure())
     # The harness waits until the job is trapped, so the step must neither lose a race nor block the other copies.
-    steps = [node for node in walk(program, skip=("child", "first", "limit")) if node["op"] == "step"]
+    steps = [node for node in walk(program, skip=("child", "first", "limit", "added")) if node["op"] == "step"]
     if steps and rng.random() < 0.85:
         rng.choice(steps)["trap"] = rng.choice(("raise", "finish"))
     return Case(program, rng.choice(FAULTS), 2 * PERMITS if uses(program, "limit") else 1)

@@ -17,7 +17,7 @@ class Outcome(NamedTuple):
 class Reference:
     def __init__(self, history: History) -> None:
         self._records = {record.name: record for record in history.jobs[-1].timeline}
-        self._children = {child.jobs[-1].id: child for child in history.children}
+        self._children = {job.id: child for child in history.children for job in child.jobs}
         #: The outcome of each call, by name. The losers of `first` are omitted, because they need not complete.
         self.deliveries: dict[str, Outcome] = {}
         self.outcome = self._run(history.program, Outcome(0, None))
@@ -37,7 +37,9 @@ class Reference:
                 outcome = self._sequence(node, before)
                 caught = {"failed": outcome.failed_step} if node["op"] == "catch" else None
                 return Outcome(outcome.position, caught) if outcome.failed_step else outcome
-            case "each":
+            case "added" if not all(child["name"] in self._records for child in node["body"]):
+                return before
+            case "each" | "added" | "reordered":
                 return Outcome(self._sequence(node, before).position, before.value)
             case "sleep" | "spawn":
                 self._sequence(node, before)

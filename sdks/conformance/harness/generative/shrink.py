@@ -13,6 +13,8 @@ _WRAPPERS = ("sequence", "all", "settled", "completed", "first", "swallow", "eac
 def _simplifications(node: Node) -> Iterator[Node]:
     if "trap" in node:
         yield {key: value for key, value in node.items() if key != "trap"}
+    if "hook" in node:
+        yield {key: value for key, value in node.items() if key != "hook"}
     body = node.get("body", [])
     if node["op"] in _WRAPPERS:
         yield from body

@@ -1,7 +1,7 @@
 // The kind `generated` of the conformance program, which interprets a program with JavaScript's own concurrency.
 
 import { once } from "node:events";
-import { existsSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { defineJob, type JobContext, Permanent, type ReceivedEvent, StepFailed, type Wait } from "muster-jobs";
 import { emit } from "./shared.js";
@@ -12,7 +12,9 @@ interface Node {
   body?: Node[];
   ms?: number;
   record?: boolean;
-  fail?: "always" | "once";
+  attempts?: number;
+  hook?: boolean;
+  fail?: "always" | "once" | "first";
   trap?: "raise" | "finish";
 }
 
@@ -40,13 +42,22 @@ class Limiter {
   }
 }
 
+/** Creates a file, and returns whether it is new. */
+function createMarker(path: string): boolean {
+  if (existsSync(path)) return false;
+  writeFileSync(path, "");
+  return true;
+}
+
 const limiters = new Map<string, Limiter>();
 
 export function runProgram(payload: Payload, job: JobContext): Promise<unknown> {
   const limiter = limiters.get(payload.limiter) ?? new Limiter();
   limiters.set(payload.limiter, limiter);
+  const isNewCode = !existsSync(payload.trap_file);
+  const started = performance.now();
   const trace = (event: string, name = "", value: unknown = null): void =>
-    emit(event, { job: job.id, fence: String(job.fence), name, value });
+    emit(event, { job: job.id, fence: String(job.fence), name, value, seconds: (performance.now() - started) / 1000 });
 
   async function run(node: Node, input: unknown): Promise<unknown> {
     const { op, body = [] } = node;
@@ -75,6 +86,13 @@ export function runProgram(payload: Payload, job: JobContext): Promise<unknown> 
       case "each":
         for (const [index, child] of body.entries()) await run(child, payload.items[index]);
         return input;
+      case "added":
+      case "reordered":
+        if (op === "added" && !isNewCode) return input;
+        for (const child of isNewCode ? [...body].reverse() : body) await run(child, input);
+        return input;
+      case "hook":
+        return { id: job.failedJob?.id, steps: Object.keys(job.failedJob?.steps ?? {}) };
       case "limit":
         return limiter.run(() => sequence(body, input));
       case "permits":
@@ -108,7 +126,8 @@ export function runProgram(payload: Payload, job: JobContext): Promise<unknown> 
   }
 
   async function call(node: Node): Promise<unknown> {
-    const { op, name = "", body = [] } = node;
+    const { op, name = "", body = [], attempts } = node;
+    if (attempts) return job.step(name, () => runFunction(node), { attempts, backoff: { type: "fixed", delay: 10 } });
     if (op === "step") return job.step(name, () => runFunction(node), { recordErrors: node.record });
     if (op === "race") return (await job.race(body.map(open))).name;
     if (op === "gather") return job.gather(body.map(open)).then(() => null);
@@ -125,14 +144,16 @@ export function runProgram(payload: Payload, job: JobContext): Promise<unknown> 
       if (trap === "raise") throw new Error("aborted");
     } else if (ms) await sleep(ms);
     if (fail === "always" || (fail === "once" && job.attempt === 1)) throw new Error("broken");
+    if (fail === "first" && createMarker(`${payload.trap_file}.${job.id}.${name}`)) throw new Error("broken");
     return name;
   }
 
-  function open({ op, name = "", ms = 0, body }: Node): Wait {
+  function open({ op, name = "", ms = 0, body, hook }: Node): Wait {
     if (op === "timer") return job.timer(name, ms);
     if (op === "signal") return job.receive(name);
-    if (op === "child") return job.start(name, generated, { ...payload, program: { op: "sequence", body } });
-    throw new Permanent(`unknown operation ${op}`);
+    if (op !== "child") throw new Permanent(`unknown operation ${op}`);
+    const onFailure = hook ? generated.with({ ...payload, program: { op: "hook" } }) : undefined;
+    return job.start(name, generated, { ...payload, program: { op: "sequence", body } }, { onFailure });
   }
 
   trace("run");

@@ -10,6 +10,7 @@ import {
   NotDoneError,
   RequestError,
 } from "muster-jobs";
+import { entity } from "./entity.js";
 import { emit, muster, noop, parse } from "./shared.js";
 import createWorker from "./worker.js";
 
@@ -23,6 +24,7 @@ interface Request {
   bytes?: string;
   compress?: boolean;
   result?: boolean;
+  signal?: string;
 }
 
 async function work(): Promise<never> {
@@ -37,8 +39,12 @@ async function work(): Promise<never> {
   process.exit();
 }
 
-async function enqueue({ number, kind, id, key, json, bytes = "", compress, result }: Request): Promise<void> {
+async function enqueue({ number, kind, id, key, json, bytes = "", compress, result, signal }: Request): Promise<void> {
   try {
+    if (key && signal) {
+      const holder = await muster.signalWithStart(entity.with({ key }, { unique: { key } }), "add", signal);
+      return emit("signalled", { number, id: holder.id });
+    }
     const job = await muster.enqueue(defineJob(kind), json ?? Buffer.from(bytes, "base64"), { id, key, compress });
     emit("enqueued", { number, id: job.id, existed: job.existed });
     if (result) emit("result", { number, value: (await job.result()) ?? null });

@@ -5,6 +5,7 @@ import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type JobContext, type JobStopped, Permanent, Retry, Snooze, Throttled } from "muster-jobs";
 import { durable, runScript } from "./durable.js";
+import { applySignals, entity } from "./entity.js";
 import { generated, runProgram } from "./generated.js";
 import { emit, muster, noop, setting, stringify } from "./shared.js";
 
@@ -111,6 +112,7 @@ export default function createWorker() {
     })
     .handle(noop, () => {}, { versions: [1, 2] })
     .handle(durable, runScript, { isolate: setting("ISOLATE") === 1 })
+    .handle(entity, applySignals)
     .handle(generated, runProgram)
     .handleAny(handle, { isolate: setting("ISOLATE") === 1 });
 }
