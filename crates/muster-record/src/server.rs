@@ -297,6 +297,9 @@ pub enum Effect {
         steps: Vec<StepKey>,
         /// The number of these steps that must be complete before the job resumes.
         count: u32,
+        /// The time after which the job resumes regardless, in milliseconds; 0 means never.
+        #[serde(default)]
+        recheck_after: u64,
     },
     /// The job checkpoint, step results and parent outcomes that are delivered with the lease in the next `Granted`
     /// effect. Recorded only if there are any.

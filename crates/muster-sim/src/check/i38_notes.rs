@@ -1,6 +1,7 @@
 //! I38: an attempt's progress never decreases, the next attempt receives the latest checkpoint and all steps, and only
 //! the lease holder writes them. Checked against the log. Readers must see the progress of the version that they read.
-//! In a full cluster, a job may drop its progress when an attempt ends.
+//! In a full cluster, a job may drop its progress when an attempt ends. A job that has been suspended may show the
+//! progress of its previous run until it reports new progress.
 
 use std::collections::HashMap;
 
@@ -30,6 +31,9 @@ struct Job {
     steps: Vec<(u64, u64)>,
     /// Whether the job is a redrive, and so may have inherited the steps of the original job.
     is_redrive: bool,
+    has_suspended: bool,
+    /// The progress of the previous run, until the current run reports its own.
+    inherited: Option<u64>,
 }
 
 impl Job {
@@ -38,6 +42,7 @@ impl Job {
             self.fallbacks.extend([self.checkpoint, digest]);
         }
         if let Some(done) = note.done {
+            self.inherited = None;
             self.done.1 = self.done.1.max(done);
             // A progress report that arrives after a newer one may be ignored.
             if note.said_at >= self.said_at {
@@ -58,7 +63,10 @@ impl Job {
 
     fn begin(&mut self, index: u64, fence: u64, given: &Given) -> Option<String> {
         (self.held, self.said_at, self.done) = (Some(fence), 0, (0, 0));
-        if !self.shown.is_empty() {
+        self.inherited = self.shown.last().map(|(_, done)| *done).filter(|_| self.has_suspended);
+        if self.inherited.is_some() {
+            self.drops.push(index);
+        } else if !self.shown.is_empty() {
             self.shown.push((index, 0));
         }
         if std::mem::take(&mut self.is_redrive) {
@@ -72,6 +80,9 @@ impl Job {
     }
 
     fn show(&mut self, index: u64, done: u64) -> Option<String> {
+        if self.inherited == Some(done) {
+            return None;
+        }
         let allowed = self.done.0..=self.done.1;
         self.done.0 = done;
         self.shown.push((index, done));
@@ -122,6 +133,10 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 Effect::Replaced { job, .. } => {
                     let own = jobs.entry(job).or_default();
                     (own.checkpoint, own.steps, own.is_redrive) = (0, Vec::new(), false);
+                    continue;
+                }
+                Effect::JobSuspended { job, .. } => {
+                    jobs.entry(job).or_default().has_suspended = true;
                     continue;
                 }
                 Effect::Given(ref next) => {

@@ -1,5 +1,5 @@
 //! I54: a suspended job becomes available in the log entry in which enough of its awaited steps have completed, and not
-//! before. A running job becomes blocked only if its handler suspends it. Checked against the log.
+//! before unless its recheck is due. A running job becomes blocked only if its handler suspends it. Checked against the log.
 
 use std::collections::{HashMap, HashSet};
 
@@ -8,10 +8,10 @@ use crate::check::step_table::StepTable;
 use crate::facts::{Facts, Fast};
 use crate::history::{Effect, Id, JobState, StepKey};
 
-/// The steps that a suspended job waits for, and the number of them that must be complete.
-type Wait<'f> = (&'f [StepKey], u32);
+/// The steps that a suspended job waits for, the number of them that must be complete, and the time of its recheck.
+type Wait<'f> = (&'f [StepKey], u32, Option<u64>);
 
-fn is_satisfied(table: &StepTable<'_>, job: Id, (steps, count): Wait<'_>) -> bool {
+fn is_satisfied(table: &StepTable<'_>, job: Id, (steps, count, _): Wait<'_>) -> bool {
     steps.iter().filter(|key| table.is_complete(job, key)).count() >= count as usize
 }
 
@@ -27,8 +27,14 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         for effect in &entry.effects {
             table.see(effect);
             match effect {
-                Effect::JobSuspended { job, steps, count } => {
-                    suspended.insert(*job, (steps.as_slice(), *count));
+                Effect::JobSuspended {
+                    job,
+                    steps,
+                    count,
+                    recheck_after,
+                } => {
+                    let recheck = (*recheck_after != 0).then(|| entry.now + recheck_after);
+                    suspended.insert(*job, (steps.as_slice(), *count, recheck));
                     touched.push(*job);
                 }
                 Effect::StepChanged { job, .. } => touched.push(*job),
@@ -39,8 +45,11 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                     let is_wrong = if *state == JobState::Blocked {
                         was_running && !suspended.contains_key(job)
                     } else {
+                        let may_resume = |wait: Wait<'_>| {
+                            is_satisfied(&table, *job, wait) || wait.2.is_some_and(|recheck| recheck <= entry.now)
+                        };
                         let wait = suspended.remove(job);
-                        wait.is_some_and(|wait| *state != JobState::Available || !is_satisfied(&table, *job, wait))
+                        wait.is_some_and(|wait| *state != JobState::Available || !may_resume(wait))
                     };
                     if is_wrong {
                         findings.add_violation([entry.line], || {
@@ -87,6 +96,7 @@ mod tests {
             job: HANDLER,
             steps: vec![("a".into(), 0), ("b".into(), 0)],
             count,
+            recheck_after: 0,
         });
         effects.push(entered(HANDLER, JobState::Blocked));
         run_handler(history, effects);

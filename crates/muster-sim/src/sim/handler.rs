@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use muster_core::{
-    Assignment, AttemptOutcome, Command, JobError, JobId, LeaseId, Name, NewStep, NewWait, OpenSteps, Reply, Step,
-    StepCommand, StepId, StepReport, StepState, Timestamp,
+    Activity, Assignment, AttemptOutcome, Command, JobError, JobId, LeaseId, Name, NewStep, NewWait, OpenSteps, Reply,
+    Step, StepCommand, StepId, StepReport, StepState, Timestamp,
 };
 
 use crate::sim::profile::PROFILE;
@@ -128,10 +128,15 @@ impl Handler {
         let steps = ids.iter().filter_map(|id| self.steps.get(id));
         let mut complete: Vec<&Step> = steps.filter(|step| step.state != StepState::Pending).collect();
         if complete.len() < count {
+            let activity = Activity {
+                recheck_after: 300,
+                ..Activity::default()
+            };
             return Some(AttemptOutcome::Suspended {
                 steps: ids,
                 count: count as u32,
-                activity: None,
+                // A quarter of the suspensions are provisional.
+                activity: self.lease.index.is_multiple_of(4).then(|| Box::new(activity)),
             });
         }
         complete.sort_by_key(|step| step.position);
@@ -187,12 +192,7 @@ impl Handler {
                     NewWait::Child { detached }
                 }
             };
-            steps.push(NewStep {
-                name: name.clone(),
-                wait,
-                arguments_digest: 0,
-                ordered: false,
-            });
+            steps.push(NewStep::new(name.clone(), wait));
         }
         StepCommand::Open(OpenSteps {
             tenant: self.tenant.clone(),
