@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::client::Client;
 use crate::connection::rpc::rpc;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::jobs::definition::{Job, RawJob};
 use crate::jobs::hooks::has_failure_hook;
 use crate::jobs::options::Enqueue;
@@ -33,6 +33,13 @@ impl EventRule {
 
     /// Like [`Self::typed`], but for a job without a Rust type. The job's payload must be empty.
     pub fn raw(name: &str, event: &str, job: RawJob, options: Enqueue) -> Result<Self> {
+        if options.hook_shares_payload() {
+            return Err(Error::Invalid {
+                field: "on_failure",
+                message: "must have its own payload in an event rule; use `on_failure` instead of `on_failure_kind`"
+                    .to_owned(),
+            });
+        }
         let (_, mut job) = options.raw(job)?;
         job.id.clear();
         Ok(Self(v1::EventRule {

@@ -60,6 +60,10 @@ impl Hook {
         Self::of::<J>(None, Enqueue::new())
     }
 
+    pub(super) fn shares_payload(&self) -> bool {
+        self.shares_payload
+    }
+
     /// Builds the hook's specification, which has no ID because the cluster assigns one. `payload` is that of its job.
     pub(super) fn into_spec(self, id_field: &'static str, payload: &v1::Payload) -> Result<Box<v1::JobSpec>> {
         if self.options.has_id() {

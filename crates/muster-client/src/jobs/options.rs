@@ -323,6 +323,11 @@ impl Enqueue {
         Ok(self)
     }
 
+    /// Returns true if the `on_failure` job receives this job's payload.
+    pub(crate) fn hook_shares_payload(&self) -> bool {
+        self.on_failure.as_ref().is_some_and(|hook| hook.shares_payload())
+    }
+
     /// Like [`Self::on_failure`], but for a job without a Rust type.
     pub fn on_failure_raw(mut self, job: RawJob, options: Enqueue) -> Self {
         self.on_failure = Some(Hook::raw(job, options));

@@ -102,7 +102,11 @@ impl Steps {
 
     /// Lets the next try of a step call the steps within its function again.
     pub(super) fn free_names_within(&self, name: &str) {
-        self.used.lock().retain(|_, outer| outer.as_deref() != Some(name));
+        let (mut used, mut outers) = (self.used.lock(), vec![name.to_owned()]);
+        while let Some(name) = outers.pop() {
+            let inner = used.extract_if(|_, outer| outer.as_ref() == Some(&name));
+            outers.extend(inner.map(|(name, _)| name));
+        }
     }
 
     pub(super) fn results(&self) -> HashMap<String, Bytes> {

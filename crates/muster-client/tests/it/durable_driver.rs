@@ -277,3 +277,28 @@ async fn new_features_name_the_upgrade_below_level_6() {
     }
     assert!(flow.node.frames().is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn step_returns_to_a_handler_that_blocks_on_it() {
+    let mut flow = Flow::start(async |context: Context| {
+        let runtime = tokio::runtime::Handle::current();
+        tokio::task::block_in_place(|| runtime.block_on(step(&context, "first")))?;
+        step(&context, "second").await?;
+        tokio::task::block_in_place(|| runtime.block_on(step(&context, "third")))?;
+        Ok("done".to_owned())
+    })
+    .await;
+    assert_eq!(describe(flow.run_lease(lease(Vec::new())).await), "done");
+}
+
+#[tokio::test]
+async fn result_of_an_earlier_release_is_ready_at_once() {
+    let mut flow = Flow::start(async |context: Context| {
+        let is_ready = futures::FutureExt::now_or_never(step(&context, "a")).is_some();
+        Ok(is_ready.to_string())
+    })
+    .await;
+    let mut job = lease_with_functions(&["a"]);
+    job.steps[0].ordered = false;
+    assert_eq!(describe(flow.run_lease(job).await), "true");
+}

@@ -161,6 +161,12 @@ impl Timeline {
         self.get(id).is_some_and(is_complete)
     }
 
+    /// Returns true for a function result that an earlier run stored outside the order of delivery.
+    pub(super) fn is_unordered_result(&self, id: &v1::StepId) -> bool {
+        let entry = self.entries.get(id).filter(|entry| !entry.is_new);
+        entry.is_some_and(|entry| !entry.record.ordered && entry.record.state() == v1::StepState::Succeeded)
+    }
+
     /// Returns the index of the step that completed first.
     pub(super) fn first_completed(&self, ids: &[v1::StepId]) -> Option<usize> {
         let positions = ids.iter().enumerate().filter_map(|(index, id)| {
@@ -212,6 +218,7 @@ impl Timeline {
 
     /// Returns the ID for the handler's next wait for a signal with this name.
     pub(super) fn next_signal(&mut self, name: &str) -> v1::StepId {
+        self.has_signals = true;
         let numbers = self.signals.entry(name.to_owned()).or_default();
         let signal_number = numbers.released.pop_first().unwrap_or(numbers.highest + 1);
         numbers.highest = numbers.highest.max(signal_number);

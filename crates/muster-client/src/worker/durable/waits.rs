@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
+use std::pin::pin;
 use std::task::{Poll, Waker};
+use std::time::Duration;
 
 use muster_proto::v1;
 use parking_lot::{Mutex, MutexGuard};
@@ -26,6 +28,8 @@ tokio::task_local! {
 
 /// The count of a waiter that no completion satisfies.
 const NEVER: usize = usize::MAX;
+/// How long a step waits for its turn while the handler blocks the driver.
+const BLOCKED_DRIVER_WAIT: Duration = Duration::from_millis(100);
 
 /// The waits of one attempt, and the step calls that delay its suspension.
 #[derive(Debug)]
@@ -45,6 +49,8 @@ pub(super) struct State {
     driver: Option<Waker>,
     /// The address of the waker with which the driver is polling the handler.
     probe: Option<usize>,
+    /// Number of times that the driver has started or finished polling the handler.
+    polls: u64,
     /// Number of step calls that have started, and that have not finished.
     calls: u64,
     pub in_flight: usize,
@@ -68,11 +74,18 @@ impl State {
     pub(super) fn start_poll(&mut self, driver: &Waker, probe: usize) {
         self.set_driver(driver);
         self.probe = Some(probe);
+        self.polls += 1;
     }
 
     pub(super) fn finish_poll(&mut self, driver: &Waker, has_exited: bool) {
         self.set_driver(driver);
         (self.probe, self.has_exited) = (None, has_exited);
+        self.polls += 1;
+    }
+
+    /// Returns true if the driver is still within the same poll of the handler, or has not regained control to start.
+    fn is_blocked_since(&self, polls: u64) -> bool {
+        self.polls == polls && (self.probe.is_some() || polls == 0)
     }
 
     fn set_driver(&mut self, driver: &Waker) {
@@ -405,12 +418,30 @@ impl Waits {
         Ok(Receiving(self, names))
     }
 
-    /// Waits for the turn of a stored function. A step within another step's function continues immediately.
+    /// Waits for the turn of a stored function, unless the step has none: it is unordered, it is within another step's
+    /// function, or the handler has returned.
     pub(in crate::worker) async fn wait_for_function(&self, name: &str) -> Result<(), JobError> {
-        if is_in_step_function() {
+        let id = step_id(name);
+        if is_in_step_function() || self.has_exited() || self.timeline(|timeline| timeline.is_unordered_result(&id)) {
             return Ok(());
         }
-        self.until_released(vec![step_id(name)], 1).await
+        let mut turn = pin!(self.until_released(vec![id], 1));
+        if let Poll::Ready(verdict) = poll_fn(|cx| Poll::Ready(turn.as_mut().poll(cx))).await {
+            return verdict;
+        }
+        if poll_fn(|cx| Poll::Ready(self.lock().is_probe(cx.waker()))).await {
+            return turn.await;
+        }
+        // The caller has its own waker, so it may be blocking the driver's task, as `block_on` in a handler does.
+        loop {
+            let polls = self.lock().polls;
+            self.wake_driver();
+            match tokio::time::timeout(BLOCKED_DRIVER_WAIT, turn.as_mut()).await {
+                Ok(verdict) => return verdict,
+                Err(_) if self.lock().is_blocked_since(polls) => return Ok(()),
+                Err(_) => {}
+            }
+        }
     }
 
     /// Waits until `count` of the distinct `steps` have completed, and then for the caller's turn.
