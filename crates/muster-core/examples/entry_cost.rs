@@ -379,6 +379,7 @@ fn redrive(log: &mut Log, n: u64) {
         payload: None,
         replay: false,
         include_older: false,
+        keep_steps: false,
     };
     log.one(DeadCommand::Redrive(redrive.into()));
 }

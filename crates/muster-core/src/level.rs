@@ -278,8 +278,8 @@ features! {
         Mailboxes,
         /// A limit on memory, the backlog or a quota rejects new work, and only delays accepted work.
         Pacing,
-        /// A suspension can be provisional, workers learn the complete order of a job's steps, and a resumed job keeps its
-        /// progress.
+        /// A suspension can be provisional, workers learn the complete order of a job's steps, a redrive preserves that
+        /// order, and a resumed job keeps its progress.
         Rechecks,
         /// A child that a redriven parent starts again inherits the steps of the earlier child.
         RedriveKeepsChildSteps,

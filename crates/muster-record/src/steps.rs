@@ -69,7 +69,7 @@ impl StepRecord {
                     detached: *detached,
                 },
                 StepSource::Signal { .. } => StepType::Signal,
-                StepSource::FormerChild { .. } | StepSource::FailedJob(_) => return None,
+                StepSource::FormerChild { .. } | StepSource::FailedJob(_) | StepSource::FormerWait => return None,
             },
             state: step.state,
             position: step.position,
@@ -170,12 +170,13 @@ pub(crate) fn command_effect(command: &StepCommand, reply: &Reply) -> Option<Eff
 pub(crate) fn suspension(report: &AttemptReport, reply: ReportReply) -> Option<Effect> {
     match (&report.outcome, reply) {
         (
-            AttemptOutcome::Suspended { steps, count, .. },
+            AttemptOutcome::Suspended { steps, count, activity },
             ReportReply::Accepted(JobState::Blocked | JobState::Available),
         ) => Some(Effect::JobSuspended {
             job: report.job.into(),
             steps: steps.iter().map(|step| (step.name.clone(), step.signal)).collect(),
             count: *count,
+            recheck_after: activity.as_ref().map_or(0, |activity| activity.recheck_after),
         }),
         _ => None,
     }

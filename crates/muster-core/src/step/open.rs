@@ -64,7 +64,9 @@ impl Core {
         }
         // A signal that arrived before its wait takes its place among the steps now, for a redrive from a step.
         for mut signal in unread {
-            (signal.opened, signal.opened_at) = (self.next_position(open.job), self.meta.now.max(1));
+            let former = self.take_former_position(open.job, &signal.id());
+            signal.opened = former.unwrap_or_else(|| self.next_position(open.job));
+            signal.opened_at = self.meta.now.max(1);
             self.put_step(number, signal);
         }
         for (position, planned) in (self.next_position(open.job)..).zip(planned) {
@@ -201,7 +203,8 @@ impl Core {
         // An event that is passed on keeps its position, so that it wins a race against the steps that completed later.
         let completes_at = self.unread_event(number, &planned).map_or(position, |(_, at)| at);
         let mut step = planned.step;
-        step.opened = position;
+        let former = self.take_former_position(self.jobs[number].spec.id, &step.id());
+        step.opened = former.unwrap_or(position);
         if let Some(event) = event {
             let used = self.steps.totals(self.jobs[number].spec.id).step_bytes + step.bytes();
             step.receive(&event, used);

@@ -5,8 +5,9 @@
 //! since, so the caller looks them up with [`JobSpec::unsettled_children`] and [`JobSpec::settle_child`]. A child that
 //! starts again inherits steps only when its parent reopens it, so no log entry handles a whole tree of jobs.
 
-use super::row::{Step, StepSource, StepState};
+use super::row::{Step, StepId, StepSource, StepState};
 use super::state::FunctionState;
+use super::table::key;
 use crate::apply::out_of_range;
 use crate::collections::refs::JobRef;
 use crate::core::Core;
@@ -38,10 +39,25 @@ impl Step {
         }
     }
 
-    fn is_inherited(&self) -> bool {
+    /// Returns what a redrive keeps of the step.
+    fn inherited(self, keeps_positions: bool) -> Option<Self> {
         let waits_for_message = matches!(self.source, StepSource::Event { .. } | StepSource::Signal { .. });
-        !(self.is_fatal || (self.is_pending() && waits_for_message))
+        if self.is_pending() && waits_for_message {
+            return keeps_positions.then(|| Self {
+                name: former_wait(&self.id()).name,
+                source: StepSource::FormerWait,
+                position: self.opened,
+                ..Self::default()
+            });
+        }
+        (!self.is_fatal).then_some(self)
     }
+}
+
+/// Returns the id of a wait's [`StepSource::FormerWait`]. It is not the wait's own id, which a signal may take first.
+fn former_wait(id: &StepId) -> StepId {
+    let digest = xxhash_rust::xxh3::xxh3_64_with_seed(id.name.as_bytes(), id.signal.into());
+    StepId::named(format!("\0{digest:016x}").into())
 }
 
 impl JobSpec {
@@ -202,11 +218,24 @@ impl Core {
         Ok(())
     }
 
+    /// Returns the position at which a wait was opened before its job was redriven, and releases the reservation.
+    pub(super) fn take_former_position(&mut self, job: JobId, id: &StepId) -> Option<u32> {
+        let mut keys = [key(job, id), key(job, &former_wait(id))].into_iter();
+        let reservation = keys.find(|key| self.steps.get(key).is_some_and(|step| step.is_internal()))?;
+        let step = self.steps.get(&reservation)?;
+        match step.source {
+            StepSource::FormerChild { .. } => Some(step.position),
+            StepSource::FormerWait => self.steps.remove(&reservation).map(|step| step.position),
+            _ => None,
+        }
+    }
+
     /// Stores the steps that a job has from an earlier job or feature level, in the order in which they were recorded.
     pub(crate) fn inherit_steps(&mut self, number: JobRef, steps: Vec<Step>) {
         let positions = steps.iter().map(|step| step.opened.max(step.position));
         let mut last = positions.max().unwrap_or(0);
-        for mut step in steps.into_iter().filter(Step::is_inherited) {
+        let keeps_positions = self.has(Feature::Rechecks);
+        for mut step in steps.into_iter().filter_map(|step| step.inherited(keeps_positions)) {
             if step.position == 0 && !step.is_pending() {
                 last += 1;
                 step.position = last;

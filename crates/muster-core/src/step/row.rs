@@ -84,6 +84,9 @@ pub enum StepSource {
     },
     /// The job for which this `on_failure` job was enqueued. It is stored as a step so that nodes can evict it.
     FailedJob(Box<FailedJob>),
+    /// A wait for an event or signal that was pending in the run of which this job is a redrive. It reserves the wait's
+    /// position, because the order in which a replay decides its races depends on it.
+    FormerWait,
 }
 
 /// A job that did not succeed, as its `on_failure` job receives it.
@@ -118,6 +121,7 @@ impl StepSource {
             Self::Child { .. } | Self::FormerChild { .. } => "child",
             Self::Signal { .. } => "signal",
             Self::FailedJob(_) => "failed job",
+            Self::FormerWait => "former wait",
         }
     }
 }
@@ -206,7 +210,10 @@ impl Step {
 
     /// Returns whether the row is the cluster's own record, which the handler did not create and cannot read as a step.
     pub fn is_internal(&self) -> bool {
-        matches!(self.source, StepSource::FormerChild { .. } | StepSource::FailedJob(_))
+        matches!(
+            self.source,
+            StepSource::FormerChild { .. } | StepSource::FailedJob(_) | StepSource::FormerWait
+        )
     }
 
     /// Returns the step's child job, if it has one.
@@ -257,7 +264,7 @@ impl Step {
         let source = match &self.source {
             StepSource::Event { name, key } => name.len() + key.len(),
             StepSource::Child { kind, .. } => kind.len(),
-            StepSource::FormerChild { .. } => self.name.len(),
+            StepSource::FormerChild { .. } | StepSource::FormerWait => self.name.len(),
             StepSource::FailedJob(failed) => failed.bytes(),
             _ => 0,
         };

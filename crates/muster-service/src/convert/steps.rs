@@ -103,7 +103,7 @@ fn record_without_data(step: &Step, suspensions: u32, time: TimeOfDay) -> v1::St
         ..v1::StepRecord::default()
     };
     let step_type = match &step.source {
-        StepSource::FormerChild { .. } | StepSource::FailedJob(_) => v1::StepType::Unspecified,
+        StepSource::FormerChild { .. } | StepSource::FailedJob(_) | StepSource::FormerWait => v1::StepType::Unspecified,
         StepSource::Function => v1::StepType::Function,
         StepSource::Timer { .. } => v1::StepType::Timer,
         StepSource::Signal { .. } => v1::StepType::Signal,

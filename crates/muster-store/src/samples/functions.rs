@@ -45,6 +45,7 @@ fn steps() -> Vec<Step> {
     let sources = [
         StepSource::FormerChild { job: JobId(8) },
         StepSource::FailedJob(Box::new(failed)),
+        StepSource::FormerWait,
     ];
     sources.map(|source| Step { source, ..step() }).into()
 }

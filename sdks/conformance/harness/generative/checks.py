@@ -158,15 +158,8 @@ CHECKS: dict[str, Callable[[History], Iterator[str]]] = {
 }
 
 
-def _has_reopened_race(history: History) -> bool:
-    """A redrive opens the pending losers of a race again, which moves the race to the end of the order."""
-    names = {wait["name"] for node in walk(history.program) if node["op"] == "race" for wait in node["body"]}
-    opened = {(step.name, step.opened_position) for job in history.jobs for step in job.timeline if step.name in names}
-    return len(opened) > len(dict(opened))
-
-
 def _may_change_order(history: History) -> bool:
-    if uses(history.program, "limit", "added", "reordered") or _has_reopened_race(history):
+    if uses(history.program, "limit", "added", "reordered"):
         return True
     # On a slow machine, a short sleep can outlast the wait for its branch.
     replayed = (event for _, run in sorted(history.runs.items())[1:] for event in _undisturbed(run))

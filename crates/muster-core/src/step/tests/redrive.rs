@@ -37,6 +37,21 @@ fn redrive_keeps_results_signals_and_wake_times() {
 }
 
 #[test]
+fn wait_that_a_redrive_opens_again_keeps_its_position() {
+    let waits = || [("paid", event(0)), ("vote", receive(1, 0)), ("veto", receive(1, 0))];
+    let positions = |bed: &mut Harness, job| waits().map(|(name, wait)| bed.wait(job, name, wait)[0].opened);
+    let mut bed = running(job(1));
+    let original = positions(&mut bed, 1);
+    bed.keep(1, "charge", "17");
+    bed.sleep(1, "nap", 60_000);
+    bed.cancel(1);
+    let old = bed.ended(1);
+    redrive(&mut bed, &old, &[], |_| {});
+    bed.send(11, "veto", "a", "early");
+    assert_eq!(positions(&mut bed, 11), original);
+}
+
+#[test]
 fn redrive_runs_only_the_unhandled_failure_again() {
     let mut bed = running(job(1));
     let mut finished = Vec::new();
