@@ -53,7 +53,7 @@ impl Core {
         self.store_receipts(number, &read);
         self.notes.forget(id);
         self.change_rare_fields(number, |rare| {
-            (rare.error, rare.returned, rare.suspect) = (None, None, None)
+            (rare.error, rare.returned, rare.suspect) = (None, None, None);
         });
         self.change_function(number, |function| {
             *function = FunctionState {

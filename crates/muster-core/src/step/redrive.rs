@@ -221,7 +221,7 @@ impl Core {
     /// Returns the position at which a wait was opened before its job was redriven, and releases the reservation.
     pub(super) fn take_former_position(&mut self, job: JobId, id: &StepId) -> Option<u32> {
         let mut keys = [key(job, id), key(job, &former_wait(id))].into_iter();
-        let reservation = keys.find(|key| self.steps.get(key).is_some_and(|step| step.is_internal()))?;
+        let reservation = keys.find(|key| self.steps.get(key).is_some_and(Step::is_internal))?;
         let step = self.steps.get(&reservation)?;
         match step.source {
             StepSource::FormerChild { .. } => Some(step.position),

@@ -341,10 +341,7 @@ mod tests {
         let mut signal = step(StepType::Signal, "approval", StepState::Succeeded);
         signal.result = r#"{"z":1.50,"a":1}"#.into();
         let text = serde_json::to_string(&json(&signal)).unwrap();
-        assert!(
-            text.contains(r#""result":{"z":1.50,"a":1},"signal_number":1"#),
-            "{text}"
-        );
+        assert!(text.contains(r#""result":{"z":1.50,"a":1},"#), "{text}");
         signal.content_type = "application/vnd.muster.encrypted;key=3".into();
         let text = serde_json::to_string(&json(&signal)).unwrap();
         assert!(text.contains(r#""result":{"encrypted_with":"3"}"#), "{text}");

@@ -22,7 +22,8 @@ fn failed_job(bed: &Harness) -> Option<FailedJob> {
 
 #[test]
 fn hook_receives_the_steps_of_a_job_that_fails_crashes_expires_or_is_cancelled() {
-    let endings: [(JobState, fn(&mut Harness)); 4] = [
+    type End = fn(&mut Harness);
+    let endings: [(JobState, End); 4] = [
         (JobState::Dead, |bed| {
             bed.end(1, failed(false, 0));
         }),

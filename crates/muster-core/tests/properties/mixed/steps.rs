@@ -105,7 +105,7 @@ impl Run {
         self.freed += 1;
         let outcome = AttemptOutcome::Suspended {
             count: if all { awaited.len() as u32 } else { 1 },
-            activity: (number % 2 == 0).then(|| {
+            activity: (number.is_multiple_of(2)).then(|| {
                 Box::new(Activity {
                     recheck_after: 1 + 30 * number as u64,
                     ..Activity::default()
