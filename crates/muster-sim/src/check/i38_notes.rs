@@ -32,8 +32,8 @@ struct Job {
     /// Whether the job is a redrive, and so may have inherited the steps of the original job.
     is_redrive: bool,
     has_suspended: bool,
-    /// The progress of the previous run, until the current run reports its own.
-    inherited: Option<u64>,
+    /// The value of `done` that an earlier run left, until the current run reports progress.
+    inherited: Option<(u64, u64)>,
 }
 
 impl Job {
@@ -62,8 +62,8 @@ impl Job {
     }
 
     fn begin(&mut self, index: u64, fence: u64, given: &Given) -> Option<String> {
+        self.inherited = self.has_suspended.then(|| self.inherited.unwrap_or(self.done));
         (self.held, self.said_at, self.done) = (Some(fence), 0, (0, 0));
-        self.inherited = self.shown.last().map(|(_, done)| *done).filter(|_| self.has_suspended);
         if self.inherited.is_some() {
             self.drops.push(index);
         } else if !self.shown.is_empty() {
@@ -80,7 +80,8 @@ impl Job {
     }
 
     fn show(&mut self, index: u64, done: u64) -> Option<String> {
-        if self.inherited == Some(done) {
+        if self.inherited.is_some_and(|(low, high)| (low..=high).contains(&done)) {
+            self.shown.push((index, done));
             return None;
         }
         let allowed = self.done.0..=self.done.1;
