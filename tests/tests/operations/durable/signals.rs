@@ -40,7 +40,7 @@ async fn finished_job_accepts_only_the_retry_of_a_signal() {
     }
     let record = node.job(id).await["timeline"][0].take();
     assert!(
-        record["messageId"] == "a" && record.get("payload").is_none(),
+        record["messageId"] == "a" && record["unread"] == true && record["payload"]["json"] == "ada",
         "{record}"
     );
     let unknown = signal("0190f5f0-7e6b-7000-8000-000000000001", "a", "ada");
