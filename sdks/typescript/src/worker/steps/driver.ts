@@ -68,6 +68,7 @@ export class Driver {
   /** For each request that stores or opens steps, the last position that was known when it was sent. */
   readonly #writes = new Set<{ position: number }>();
   #inFlight = 0;
+  #isOpening = false;
   #delivering = false;
   /** The highest position that has been delivered. */
   #delivered = 0;
@@ -131,6 +132,17 @@ export class Driver {
       this.#inFlight--;
       this.schedule();
     }
+  }
+
+  /** Tracks the opening of waits. All outcomes wait for it, because a redrive reopens a wait at its earlier position. */
+  open(work: () => Promise<void>): Promise<void> {
+    this.#isOpening = hasLevel6(this.owner.job);
+    return this.track(work);
+  }
+
+  /** Notes that no more waits are being opened. */
+  opened(): void {
+    this.#isOpening = false;
   }
 
   /** Sends a request that stores or opens steps. Later outcomes wait for it, because its own may precede them. */
@@ -244,7 +256,7 @@ export class Driver {
     const [next] = this.#ready;
     // The oldest write has the lowest position.
     const [write] = this.#writes;
-    const outcomeStored = next !== undefined && next.position <= (write?.position ?? Infinity);
+    const outcomeStored = next !== undefined && !this.#isOpening && next.position <= (write?.position ?? Infinity);
     const gapEnd = outcomeStored ? this.#gapEnd(next.position) : undefined;
     const isQuiet = !next && this.#inFlight === 0 && this.#blocked.size > 0;
     const lingerEnd = isQuiet ? this.linger.end(() => this.#expectsChild()) : undefined;

@@ -73,7 +73,7 @@ export class Opener {
     wait.pending?.catch(() => {});
     if (this.driver.interruption || this.driver.closed) return;
     this.#queue.push({ ...wait, opening });
-    this.busy ??= this.driver.track(() => this.#drain());
+    this.busy ??= this.driver.open(() => this.#drain());
   }
 
   /** Interrupts the handler if a wait that it has not awaited could not be opened, so that the error is not lost. */
@@ -90,6 +90,7 @@ export class Opener {
       this.driver.wake();
     }
     this.busy = undefined;
+    this.driver.opened();
   }
 
   async #takeBatch(): Promise<Queued[]> {
