@@ -126,6 +126,18 @@ pub(crate) fn inherited(spec: &JobSpec) -> Vec<StepRecord> {
         .collect()
 }
 
+/// Adds the steps that the children of a redriven parent inherit from its former children.
+pub(crate) fn add_inherited_steps(effects: &mut [Effect], command: &StepCommand) {
+    let StepCommand::Open(open) = command else { return };
+    for effect in effects {
+        if let Effect::Accepted(job) = effect
+            && let Some(child) = open.children.iter().find(|child| job.job == child.id.into())
+        {
+            job.extras.steps = inherited(child);
+        }
+    }
+}
+
 /// Returns the step that started the job. A redrive of a child job was not started by a step.
 pub(crate) fn parent_step(spec: &JobSpec) -> Option<ParentStep> {
     let name = spec.parent_step().filter(|_| spec.origin == crate::Origin::Parent)?;

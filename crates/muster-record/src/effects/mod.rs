@@ -98,6 +98,9 @@ pub fn effects(
             event_effects(&mut effects, &rows, event, cause);
         }
         mark_retried_steps(&mut effects[first..], command);
+        if let Command::Step(command) = command {
+            steps::add_inherited_steps(&mut effects[first..], command);
+        }
         from = to;
     }
     if (effects.iter()).any(|effect| {

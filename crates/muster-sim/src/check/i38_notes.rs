@@ -29,7 +29,7 @@ struct Job {
     /// does not store a larger checkpoint.
     fallbacks: Vec<u64>,
     steps: Vec<(u64, u64)>,
-    /// Whether the job is a redrive, and so may have inherited the steps of the original job.
+    /// Whether the job is a redrive or the child of one, and so may have inherited the steps of the original job.
     is_redrive: bool,
     has_suspended: bool,
     /// The value of `done` that an earlier run left, until the current run reports progress.
@@ -116,7 +116,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     for (&index, entry) in &facts.entries {
         for effect in &entry.effects {
             let (job, wrong) = match *effect {
-                Effect::Accepted(ref job) if job.redrives.is_some() => {
+                Effect::Accepted(ref job) if job.redrives.is_some() || !job.extras.steps.is_empty() => {
                     jobs.entry(job.job).or_default().is_redrive = true;
                     continue;
                 }

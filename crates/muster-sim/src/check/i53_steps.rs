@@ -20,8 +20,10 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
             let verdict = match effect {
-                Effect::Accepted(job) if job.redrives.is_none() && !job.extras.steps.is_empty() => {
-                    Some((job.job, Some("inherits steps, but redrives no job".to_owned())))
+                Effect::Accepted(job) if job.redrives.is_none() && job.extras.parent_step.is_none() => {
+                    let wrong =
+                        (!job.extras.steps.is_empty()).then(|| "inherits steps, but redrives no job".to_owned());
+                    wrong.map(|wrong| (job.job, Some(wrong)))
                 }
                 Effect::Given(next) => {
                     given = &next.timeline;
