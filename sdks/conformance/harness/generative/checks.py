@@ -39,6 +39,15 @@ def _finishes(history: History) -> Iterator[str]:
         yield f"the job needed {len(history.runs)} runs"
 
 
+def _opened_after_stop(history: History, attempt: pb.Attempt) -> list[str]:
+    """Returns the waits that the attempt opened, although the job first called them after the stop."""
+    events = (event for _, run in sorted(history.runs.items()) for event in run)
+    before = list(itertools.takewhile(lambda item: item["event"] != "stopped", events))
+    late = _values(_after_stop(history.runs.get(attempt.fence, [])), "called").keys() - _values(before, "called").keys()
+    waits = (record for record in history.jobs[0].timeline if record.name in late and record.HasField("opened_at"))
+    return [wait.name for wait in waits if wait.opened_at.ToNanoseconds() <= attempt.ended_at.ToNanoseconds()]
+
+
 def _stops(history: History) -> Iterator[str]:
     job = history.jobs[0]
     for attempt in job.attempt_history:
@@ -48,10 +57,35 @@ def _stops(history: History) -> Iterator[str]:
         if history.fault == "shutdown":
             if entered:
                 yield f"{entered} started after a shutdown"
+            if opened := _opened_after_stop(history, attempt):
+                yield f"{opened} were opened after a shutdown"
             if raised and attempt.end in (pb.ATTEMPT_END_SUCCEEDED, pb.ATTEMPT_END_FAILED, pb.ATTEMPT_END_SNOOZED):
                 yield f"a shutdown reached {raised}, but the run ended as {pb.AttemptEnd.Name(attempt.end)}"
         elif history.fault != "crash" and (entered or raised) and job.state != pb.JOB_STATE_CANCELLED:
             yield f"a cancellation reached {entered + raised}, but the job is {pb.JobState.Name(job.state)}"
+
+
+def _cleanup(history: History) -> Iterator[str]:
+    # A concurrent branch can call its step before the handler has seen the cancellation.
+    if history.fault != "cancel" or uses(history.program, "all", "settled", "completed", "first", "spawn"):
+        return
+    steps = {node["name"] for node in walk(history.program) if node["op"] == "step"}
+    for after in map(_after_stop, history.runs.values()):
+        later = list(_values(after, "raised"))[1:]
+        if rejected := steps.intersection(later) - _values(after, "entered").keys():
+            yield f"{rejected} did not start, although the handler had seen the cancellation"
+
+
+def _suspensions(history: History) -> Iterator[str]:
+    reliable = {node["name"] for node in walk(history.program) if node["op"] == "step" and "fail" not in node}
+    suspended = {attempt.fence for job in history.jobs for attempt in job.attempt_history if attempt.suspended}
+    started: set[str] = set()
+    for fence, run in sorted(history.runs.items()):
+        entered = reliable.intersection(_values(run, "entered"))
+        if repeated := started & entered:
+            yield f"{repeated} started before a suspension, and again after it"
+        if fence in suspended:
+            started |= entered
 
 
 def _inputs(history: History) -> Iterator[str]:
@@ -149,6 +183,8 @@ def _signals(history: History) -> Iterator[str]:
 CHECKS: dict[str, Callable[[History], Iterator[str]]] = {
     "finishes": _finishes,
     "stops": _stops,
+    "cleanup": _cleanup,
+    "suspensions": _suspensions,
     "inputs": _inputs,
     "once": _once,
     "result": _result,
@@ -182,7 +218,7 @@ def _exemptions(history: History) -> set[str]:
     if any(
         uses(each.program, "completed", "first") and _may_change_order(each) for each in _with_descendants([history])
     ):
-        exempt |= {"inputs", "result"}
+        exempt |= {"inputs", "result", "suspensions"}
     return exempt
 
 
