@@ -1,6 +1,7 @@
 """Builds the scripts of `durable` jobs, and the records of their steps."""
 
 import json
+from pathlib import Path
 from typing import Any
 
 from muster._proto import jobs_pb2
@@ -29,6 +30,12 @@ def json_payload(value: object) -> jobs_pb2.Payload:
 
 def durable_job(*script: Operation, **fields: Any) -> pb.LeasedJob:
     return job(kind="durable", payload=json_payload({"script": script}), **fields)
+
+
+def generated_job(program: Operation, trap_file: Path, **fields: Any) -> pb.LeasedJob:
+    """Returns a job of the kind `generated`, which can have concurrent branches. See GENERATIVE.md."""
+    payload = json_payload({"program": program, "items": [], "limiter": "", "trap_file": str(trap_file)})
+    return job(kind="generated", payload=payload, feature_level=6, **fields)
 
 
 def record(type: str, name: str, position: int = 0, state: str = "succeeded", **fields: Any) -> jobs_pb2.StepRecord:

@@ -60,6 +60,8 @@ class Node(grpc.GenericRpcHandler):
         self.confirmation = pb.ConfirmStartResponse()
         #: The steps that `OpenSteps` reports as complete. Every other wait that it opens is pending.
         self.completed_steps: list[jobs_pb2.StepRecord] = []
+        #: Computes the response to an accepted `KeepStep`. The default has no position, as below feature level 6.
+        self.store_step: Callable[[pb.KeepStepRequest], pb.KeepStepResponse] = lambda _: pb.KeepStepResponse()
         self._methods = [Method(self._lose) for _ in range(8)]
         self.get_status, self.hello, self.enqueue, self.extend_batch = self._methods[:4]
         self.keep_step, self.open_steps, self.confirm_start, self.heartbeat = self._methods[4:]
@@ -122,7 +124,7 @@ class Node(grpc.GenericRpcHandler):
 
     def _keep_step(self, request: pb.KeepStepRequest) -> Message:
         self.keep_step.receive(request)
-        return pb.KeepStepResponse()
+        return self.store_step(request)
 
     def _open_steps(self, request: pb.OpenStepsRequest) -> Message:
         self.open_steps.receive(request)

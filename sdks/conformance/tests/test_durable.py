@@ -1,13 +1,19 @@
 """Durable functions, against the scripted node: rules 25 to 31."""
 
 import json
+import threading
+import time
 from base64 import b64decode
 
-from harness.durable import child, durable_job, json_payload, op, record, timer
+from harness.durable import child, durable_job, generated_job, json_payload, op, record, timer
 from harness.faults import NO_LEADER, Rejection
 from harness.vectors import VECTORS, decrypt, encrypt
+from muster._proto import workers_pb2 as pb
+from muster_harness import TIMEOUT, eventually
 
 OPENED = {"seconds": 1_700_000_000}
+#: Longer than a run waits for a step that the handler has not called.
+LATE_RESPONSE_SECONDS = 2.5
 ENCRYPTED_RESULT = b"\0encrypted;key=2\0"
 
 
@@ -100,6 +106,41 @@ def test_rule_27_race_is_decided_by_position(node, connect):
         report = session.run(durable_job(race, timeline=timeline))
         assert result(report) == [{"name": "old", "value": None}]
     assert [request.after_position for request in node.open_steps.requests] == [3, 4]
+
+
+def test_rule_27_outcome_waits_for_an_earlier_step_whose_response_is_late(node, connect, gate):
+    _, session = connect()
+    stored, lock, responds = {}, threading.Lock(), threading.Event()
+
+    def store_step(request):
+        with lock:
+            name = request.step.name
+            step = stored.setdefault(name, record("function", name, len(stored) + 1, ordered=True))
+            response = pb.KeepStepResponse(position=step.position, steps=[*stored.values()][request.after_position :])
+        if step.position == 1:
+            responds.wait(TIMEOUT)
+        return response
+
+    node.store_step = store_step
+    leased = generated_job(op("completed", body=[op("step", "a"), op("step", "b")]), gate)
+    session.lease(leased)
+    eventually(lambda: len(stored) == 2, "both steps are stored")
+    time.sleep(LATE_RESPONSE_SECONDS)
+    responds.set()
+    assert result(session.report(leased)) == list(stored)
+
+
+def test_rule_27_outcome_waits_for_an_opening_whose_response_is_late(node, connect, gate):
+    _, session = connect()
+    node.completed_steps = [record("timer", "a", 2, opened_position=1), record("function", "b", 3)]
+    node.store_step = lambda _: pb.KeepStepResponse(position=3, steps=node.completed_steps)
+    node.open_steps.responds.clear()
+    leased = generated_job(op("completed", body=[timer("a", 0), op("step", "b")]), gate)
+    session.lease(leased)
+    eventually(lambda: node.open_steps.requests, "the timer is being opened")
+    time.sleep(LATE_RESPONSE_SECONDS)
+    node.open_steps.responds.set()
+    assert result(session.report(leased)) == [None, "b"]
 
 
 def test_rule_28_wait_for_an_event_continues_the_wait_that_lost_a_race(node, connect):

@@ -341,7 +341,8 @@ impl Context {
         let failed = |error: Error| not_kept(name, message.error.is_some(), &error);
         let client = self.steps().client.with_tenant(self.tenant()).map_err(failed)?;
         let call = || client.call_unless_full(rpc!(WorkerServiceClient::keep_step), message.clone());
-        let response = Box::pin(self.call_with_capacity(call)).await.map_err(failed)?;
+        let request = Box::pin(self.call_with_capacity(call));
+        let response = waits.send(request).await.map_err(failed)?;
         waits.add_function(name, message.error, response);
         Ok(())
     }

@@ -295,9 +295,10 @@ impl<'a> Driver<'a> {
     /// If the earliest outcome is behind a gap, returns the time at which it is delivered anyway.
     fn gap_end(&mut self, state: &mut State, turn: Option<u32>, now: Instant) -> Option<Instant> {
         let is_behind_gap = !self.ignores_gaps && turn.is_some_and(|turn| state.timeline.gaps.any_before(turn));
-        // A branch that opens many waits in a row is making progress.
+        // A branch that opens many waits in a row, or waits for the cluster, is making progress.
         let has_opened = state.timeline.gaps.take_has_opened();
-        self.gap_since = is_behind_gap.then(|| self.gap_since.filter(|_| !has_opened).unwrap_or(now));
+        let restarts = state.requests.take_has_waited() || has_opened;
+        self.gap_since = is_behind_gap.then(|| self.gap_since.filter(|_| !restarts).unwrap_or(now));
         let end = self.gap_since? + GAP_WAIT + state.linger.time();
         Some(self.deadline.map_or(end, |deadline| deadline.min(end)))
     }

@@ -15,6 +15,7 @@ mod long_poll;
 mod open;
 mod probe;
 mod receivers;
+mod requests;
 mod retries;
 mod sorted_sets;
 mod stops;

@@ -49,7 +49,7 @@ impl Context {
             waits.timeline(|timeline| timeline.event_waits.insert(id.name.clone()));
         }
         call.start_opening();
-        let opened = Box::pin(self.open_steps(steps)).await;
+        let opened = waits.send(Box::pin(self.open_steps(steps))).await;
         admitted.finish(opened.is_ok());
         let error = match opened {
             Ok(records) => {

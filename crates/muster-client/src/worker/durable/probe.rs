@@ -19,7 +19,7 @@ pub(super) enum Activity {
     Idle,
 }
 
-/// The waker for one poll of a handler.
+/// The waker for one poll of a handler or a request.
 pub(super) struct Probe {
     task: Waker,
     is_woken: AtomicBool,
@@ -31,7 +31,7 @@ impl Wake for Probe {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        self.is_woken.store(true, Ordering::Release);
+        self.mark_woken();
         self.task.wake_by_ref();
     }
 }
@@ -62,7 +62,11 @@ impl Probe {
         }
     }
 
-    fn is_woken(&self) -> bool {
+    pub(super) fn mark_woken(&self) {
+        self.is_woken.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_woken(&self) -> bool {
         self.is_woken.load(Ordering::Acquire)
     }
 }

@@ -17,6 +17,7 @@ use super::latch::StopLatch;
 use super::linger::Linger;
 use super::probe;
 use super::receivers::Receivers;
+use super::requests::Requests;
 use super::takeover::TIMEOUT_SUFFIX;
 use super::timeline::{Timeline, step_id};
 use super::waiters::Waiters;
@@ -42,6 +43,7 @@ pub(super) struct State {
     pub waiters: Waiters,
     pub linger: Linger,
     pub latch: StopLatch,
+    pub requests: Requests,
     receivers: Receivers,
     checkpoint_guard: CheckpointGuard,
     /// True while a driver is running a handler that it can suspend.
