@@ -96,6 +96,20 @@ def test_rule_26_suspension_lists_pending_steps_and_cannot_be_swallowed(node, co
     session.expect_credits(6)
 
 
+def test_rule_26_stop_interrupts_a_pending_wait(request, connect, gate):
+    program, session = connect()
+    gate.touch()
+    branches = [timer("a"), op("step", "b", trap="finish")]
+    leased = generated_job(op("all", body=branches), gate, timeline=[record("timer", "a")])
+    session.lease(leased)
+    program.event("trapped", leased)
+    session.stop(leased, "CANCEL")
+    assert session.outcome(leased) == "cancelled"
+    # The TypeScript SDK abandons the waiting branch instead, as it does at a suspension.
+    if request.node.callspec.id != "typescript":
+        eventually(lambda: "a" in [event["name"] for event in program.printed("raised")], "the wait raises an error")
+
+
 def test_rule_27_race_is_decided_by_position(node, connect):
     _, session = connect()
     race = op("race", waits=[timer("new", 0), timer("old")])
