@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::connection::rpc::rpc;
 use crate::duration::{after, optional};
 use crate::error::Result;
-use crate::jobs::hooks::has_failure_hook;
+use crate::jobs::hooks::level_6_option;
 use crate::jobs::id::{JobId, id_text};
 use crate::jobs::new_job::NewJob;
 use crate::jobs::views::{rfc3339, time};
@@ -225,8 +225,8 @@ impl Client {
     /// batch.
     pub async fn open_batch(&self, batch: Batch) -> Result<JobId> {
         let callbacks = [&batch.on_success, &batch.on_complete, &batch.on_failure];
-        let has_hook = has_failure_hook(callbacks.into_iter().flatten().map(|job| &job.spec));
-        self.check_failure_hooks(has_hook).await?;
+        let option = level_6_option(callbacks.into_iter().flatten().map(|job| &job.spec));
+        self.check_option(option).await?;
         let id = batch.id.to_string();
         let callback = |job: Option<Box<NewJob>>| {
             job.map(|job| job.into_sealed_spec(self.codec(), self.tenant(), &id).map(Box::new))

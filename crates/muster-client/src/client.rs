@@ -63,7 +63,7 @@ struct Shared {
     producers: Mutex<Producers>,
     interceptor: Option<Arc<dyn Interceptor>>,
     /// Whether the cluster is known to support `on_failure` jobs.
-    has_failure_hooks: Arc<AtomicBool>,
+    is_at_level_6: Arc<AtomicBool>,
 }
 
 impl std::fmt::Debug for Client {
@@ -100,7 +100,7 @@ impl Client {
                 deadline: self.shared.deadline,
                 producers: Mutex::default(),
                 interceptor: self.shared.interceptor.clone(),
-                has_failure_hooks: Arc::clone(&self.shared.has_failure_hooks),
+                is_at_level_6: Arc::clone(&self.shared.is_at_level_6),
             }),
         })
     }
@@ -131,8 +131,8 @@ impl Client {
         self.shared.interceptor.as_deref()
     }
 
-    pub(crate) fn has_failure_hooks(&self) -> &AtomicBool {
-        &self.shared.has_failure_hooks
+    pub(crate) fn is_at_level_6(&self) -> &AtomicBool {
+        &self.shared.is_at_level_6
     }
 
     /// Returns the producer that batches enqueues for the current runtime.
@@ -372,7 +372,7 @@ impl ClientBuilder {
             deadline: self.deadline.unwrap_or(DEFAULT_DEADLINE),
             producers: Mutex::default(),
             interceptor,
-            has_failure_hooks: Arc::default(),
+            is_at_level_6: Arc::default(),
         };
         Ok(Client {
             shared: Arc::new(shared),

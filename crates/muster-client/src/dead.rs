@@ -38,6 +38,12 @@ pub struct DeadGroup {
     pub common_message: String,
     /// True if the jobs are children whose failures were passed to their parents. Bulk redrives skip them.
     pub children: bool,
+    /// From [`Client::dead_groups_by_pattern`]: up to 20 tenants with their numbers of jobs, largest first.
+    pub tenants: Vec<(String, u64)>,
+    /// From [`Client::dead_groups_by_pattern`]: the number of tenants with jobs in the group.
+    pub tenant_count: u64,
+    /// The tenant of `last_job`.
+    pub last_job_tenant: String,
 }
 
 /// A tenant's dead jobs, grouped by kind and error.
@@ -57,7 +63,19 @@ pub struct DeadGroups {
 impl Client {
     /// Lists the tenant's dead jobs grouped by error, largest group first.
     pub async fn dead_groups(&self) -> Result<DeadGroups> {
+        self.list_dead_groups(None).await
+    }
+
+    /// Like [`Self::dead_groups`], but combines the groups of all tenants that match a pattern: a name, or a prefix
+    /// followed by `*`. Requires a cluster of release 0.5 or later.
+    pub async fn dead_groups_by_pattern(&self, tenants: &str) -> Result<DeadGroups> {
+        self.require_level_6("tenant patterns").await?;
+        self.list_dead_groups(Some(tenants.to_owned())).await
+    }
+
+    async fn list_dead_groups(&self, tenants: Option<String>) -> Result<DeadGroups> {
         let message = v1::ListDeadGroupsRequest {
+            tenants,
             consistency: Consistency::Linearizable.to_proto(),
         };
         let response = self
@@ -78,7 +96,9 @@ impl Client {
     fn dead_group(&self, group: v1::DeadGroup) -> DeadGroup {
         // Wrap the error in a job, so that the codec decrypts it like any job's error.
         let mut job = v1::Job {
-            tenant: self.tenant().to_owned(),
+            tenant: Some(group.last_job_tenant)
+                .filter(|name| !name.is_empty())
+                .unwrap_or_else(|| self.tenant().to_owned()),
             kind: group.kind,
             error: group.error,
             ..v1::Job::default()
@@ -94,6 +114,9 @@ impl Client {
             last_job: group.last_job_id,
             common_message: group.common_message,
             children: group.children,
+            tenants: group.tenants.into_iter().map(|own| (own.tenant, own.jobs)).collect(),
+            tenant_count: group.tenant_count,
+            last_job_tenant: job.tenant,
         }
     }
 }
@@ -141,6 +164,12 @@ pub struct RedriveInfo {
     pub rate: Option<RateLimit>,
     /// True if this is a bulk replay, which can also run jobs again that succeeded. See [`Client::start_replay`].
     pub replay: bool,
+    /// The tenant pattern, if the redrive has one.
+    pub tenants: Option<String>,
+    /// Up to 100 of the tenants that a redrive with a pattern has not finished.
+    pub remaining_tenants: Vec<String>,
+    /// Number of tenants that a redrive with a pattern has not finished.
+    pub remaining_tenant_count: u64,
     skipped: Vec<SkippedJobs>,
 }
 
@@ -170,16 +199,35 @@ impl Client {
     /// Starts a bulk redrive and returns its ID. The redrive runs in the cluster and continues if this client
     /// disconnects.
     pub async fn start_redrive(&self, redrive: &NewRedrive) -> Result<String> {
-        self.send_bulk_redrive(redrive, false).await
+        self.send_bulk_redrive(redrive, false, None).await
     }
 
     /// Like [`Self::start_redrive`], but also redrives the jobs with steps whose `on_failure` job has been enqueued. See
     /// [`Self::redrive_keeping_steps`].
     pub async fn start_redrive_keeping_steps(&self, redrive: &NewRedrive) -> Result<String> {
-        self.send_bulk_redrive(redrive, true).await
+        self.send_bulk_redrive(redrive, true, None).await
     }
 
-    async fn send_bulk_redrive(&self, redrive: &NewRedrive, keep_steps: bool) -> Result<String> {
+    /// Like [`Self::start_redrive`], but for all tenants that match a pattern: a name, or a prefix followed by `*`. The
+    /// rate and the limit apply to all of them together. For `keep_steps`, see [`Self::start_redrive_keeping_steps`].
+    /// Requires a cluster of release 0.5 or later.
+    pub async fn start_redrive_by_pattern(
+        &self,
+        tenants: &str,
+        redrive: &NewRedrive,
+        keep_steps: bool,
+    ) -> Result<String> {
+        self.require_level_6("tenant patterns").await?;
+        self.send_bulk_redrive(redrive, keep_steps, Some(tenants.to_owned()))
+            .await
+    }
+
+    async fn send_bulk_redrive(
+        &self,
+        redrive: &NewRedrive,
+        keep_steps: bool,
+        tenants: Option<String>,
+    ) -> Result<String> {
         let payload = redrive.payload.clone().map(|(data, content_type)| v1::Payload {
             data,
             content_type,
@@ -204,6 +252,7 @@ impl Client {
             payload: job.payload,
             merge_json: text("merge_json", redrive.merge_json.clone())?,
             keep_steps,
+            tenants,
         };
         let response = self.change(rpc!(DeadJobServiceClient::start_redrive), message).await?;
         Ok(response.id)
@@ -229,6 +278,9 @@ impl Client {
             ended_at: time(redrive.ended_at),
             stopped: redrive.stopped,
             replay: redrive.replay,
+            tenants: Some(redrive.tenants).filter(|pattern| !pattern.is_empty()),
+            remaining_tenants: redrive.remaining_tenants,
+            remaining_tenant_count: redrive.remaining_tenant_count,
             skipped: redrive.skipped.into_iter().map(skipped).collect(),
             group: redrive.jobs.map(|jobs| jobs.group).filter(|group| !group.is_empty()),
             rate: redrive.rate.as_ref().map(RateLimit::from_proto),

@@ -57,9 +57,11 @@ pub enum Role {
     Auditor,
     /// Can enqueue, run, cancel and read jobs, so that a typical service needs only one key.
     Application,
+    /// Creates tenants, and does nothing else. See [`Client::issue_provisioning_key`].
+    Provisioner,
 }
 
-const ROLES: [(Role, v1::Role, &str); 8] = [
+const ROLES: [(Role, v1::Role, &str); 9] = [
     (Role::Viewer, v1::Role::Viewer, "viewer"),
     (Role::Producer, v1::Role::Producer, "producer"),
     (Role::Worker, v1::Role::Worker, "worker"),
@@ -68,6 +70,7 @@ const ROLES: [(Role, v1::Role, &str); 8] = [
     (Role::ClusterAdmin, v1::Role::ClusterAdmin, "cluster-admin"),
     (Role::Auditor, v1::Role::Auditor, "auditor"),
     (Role::Application, v1::Role::Application, "application"),
+    (Role::Provisioner, v1::Role::Provisioner, "provisioner"),
 ];
 
 impl Role {
@@ -112,6 +115,15 @@ pub struct KeyInfo {
     /// Start of the hour in which the key was last used.
     #[serde(serialize_with = "rfc3339")]
     pub used_at: Option<SystemTime>,
+}
+
+/// The tenants that a key with the role [`Role::Provisioner`] can create.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Provisioning {
+    /// The text with which the name of each new tenant must start.
+    pub prefix: String,
+    /// The tenant whose current settings and quotas each new tenant receives.
+    pub template: String,
 }
 
 impl From<v1::Key> for KeyInfo {
@@ -169,7 +181,33 @@ impl Client {
             name: name.to_owned(),
             grants: grants.iter().map(grant).collect(),
             ttl: optional("ttl", ttl)?,
+            provisioning: None,
         };
+        self.send_key(message).await
+    }
+
+    /// Creates a key that can only create tenants, as `provisioning` specifies. Requires a cluster of release 0.5 or later.
+    pub async fn issue_provisioning_key(
+        &self,
+        name: &str,
+        provisioning: Provisioning,
+        ttl: Option<Duration>,
+    ) -> Result<NewKey> {
+        self.require_level_6("provisioning keys").await?;
+        let Provisioning { prefix, template } = provisioning;
+        let message = v1::CreateKeyRequest {
+            name: name.to_owned(),
+            grants: vec![v1::Grant {
+                tenant: "*".to_owned(),
+                role: v1::Role::Provisioner.into(),
+            }],
+            ttl: optional("ttl", ttl)?,
+            provisioning: Some(v1::Provisioning { prefix, template }),
+        };
+        self.send_key(message).await
+    }
+
+    async fn send_key(&self, message: v1::CreateKeyRequest) -> Result<NewKey> {
         let response = self.call(rpc!(KeyServiceClient::create_key), message).await?;
         Ok(NewKey {
             secret: response.secret,
@@ -183,15 +221,26 @@ impl Client {
 
     /// Lists the keys that have a role in the client's tenant or, with `all_tenants`, all keys that the caller can see.
     pub async fn keys(&self, all_tenants: bool) -> Result<Vec<KeyInfo>> {
-        let mut keys: Vec<KeyInfo> = Vec::new();
+        let keys = self.keys_with_provisioning(all_tenants).await?;
+        Ok(keys.into_iter().map(|(key, _)| key).collect())
+    }
+
+    /// Like [`Self::keys`], but also returns the restrictions of each provisioning key.
+    pub async fn keys_with_provisioning(&self, all_tenants: bool) -> Result<Vec<(KeyInfo, Option<Provisioning>)>> {
+        let mut keys: Vec<(KeyInfo, _)> = Vec::new();
         loop {
             let message = v1::ListKeysRequest {
                 all_tenants,
                 page_size: 1_000,
-                after: keys.last().map(|key| key.id.clone()).unwrap_or_default(),
+                after: keys.last().map(|(key, _)| key.id.clone()).unwrap_or_default(),
             };
             let response = self.query(rpc!(KeyServiceClient::list_keys), message).await?;
-            keys.extend(response.keys.into_iter().map(KeyInfo::from));
+            for mut key in response.keys {
+                let provisioning = key.provisioning.take();
+                let provisioning =
+                    provisioning.map(|v1::Provisioning { prefix, template }| Provisioning { prefix, template });
+                keys.push((key.into(), provisioning));
+            }
             if !response.more {
                 return Ok(keys);
             }

@@ -200,7 +200,7 @@ impl Limit {
         self
     }
 
-    fn to_proto(&self) -> Result<v1::Limit> {
+    pub(crate) fn to_proto(&self) -> Result<v1::Limit> {
         Ok(v1::Limit {
             level: self.selector.level.to_proto(),
             tenants: self.selector.tenants.clone(),
@@ -210,6 +210,7 @@ impl Limit {
             unlimited: self.rate.is_none() && self.concurrency == 0,
             note: self.note.clone(),
             r#use: None,
+            shared: false,
         })
     }
 
@@ -242,6 +243,19 @@ pub struct LimitInfo {
     pub waiting: u64,
     /// Number of tenants, queues, kinds or limit keys under this limit for which no job can currently start.
     pub closed: u64,
+}
+
+impl LimitInfo {
+    pub(crate) fn from_proto(mut limit: v1::Limit) -> Self {
+        let sums = limit.r#use.take().unwrap_or_default();
+        Self {
+            limit: Limit::from_proto(limit),
+            names: sums.names,
+            running: sums.running,
+            waiting: sums.waiting,
+            closed: sums.closed,
+        }
+    }
 }
 
 /// Indicates whether a rate or concurrency limit would let the next job start and, if not, why.
@@ -351,6 +365,7 @@ impl Client {
             level: selector.level.to_proto(),
             tenants: selector.tenants.clone(),
             names: selector.names.clone(),
+            shared: false,
         };
         self.change(rpc!(LimitServiceClient::delete_limit), message)
             .await
@@ -365,17 +380,7 @@ impl Client {
                 v1::ListLimitsRequest { all_tenants },
             )
             .await?;
-        let info = |mut limit: v1::Limit| {
-            let sums = limit.r#use.take().unwrap_or_default();
-            LimitInfo {
-                limit: Limit::from_proto(limit),
-                names: sums.names,
-                running: sums.running,
-                waiting: sums.waiting,
-                closed: sums.closed,
-            }
-        };
-        Ok(response.limits.into_iter().map(info).collect())
+        Ok(response.limits.into_iter().map(LimitInfo::from_proto).collect())
     }
 
     /// Returns the current state of the rate and concurrency limit on a queue, kind or limit key in the client's

@@ -49,8 +49,6 @@ methods! {
     query WorkerServiceClient::get_worker(GetWorkerRequest) -> GetWorkerResponse;
     /// Returns the caller's name, tenant and permissions.
     query KeyServiceClient::get_caller(GetCallerRequest) -> GetCallerResponse;
-    /// Creates or replaces an alert rule.
-    change AlertServiceClient::set_alert_rule(SetAlertRuleRequest) -> SetAlertRuleResponse;
     /// Deletes an alert rule and its alerts.
     change AlertServiceClient::delete_alert_rule(DeleteAlertRuleRequest) -> DeleteAlertRuleResponse;
     /// Lists alert rules and their firing alerts.
@@ -122,10 +120,21 @@ pub struct ReplayPlan {
     pub jobs: u64,
     /// Set this to replay the older jobs of each unique key too. Defaults to `false`, which replays only the newest.
     pub include_older: bool,
+    /// Set this to replay the matching jobs of all tenants that match a pattern. `jobs` counts only those of the client's
+    /// tenant.
+    pub tenants: Option<String>,
     selection: v1::EndedJobs,
 }
 
 impl Client {
+    /// Creates or replaces an alert rule.
+    pub async fn set_alert_rule(&self, request: v1::SetAlertRuleRequest) -> Result<v1::SetAlertRuleResponse> {
+        if request.rule.as_ref().is_some_and(|rule| rule.tenants.is_some()) {
+            self.require_level_6("tenant patterns").await?;
+        }
+        self.change(rpc!(AlertServiceClient::set_alert_rule), request).await
+    }
+
     /// Like [`Client::search`], but also filters by idempotency key, unique key or ID suffix. A page may be empty even
     /// if more results follow.
     pub async fn find_jobs(&self, keys: &JobKeys, search: &JobSearch) -> Result<JobPage> {
@@ -156,6 +165,7 @@ impl Client {
         Ok(ReplayPlan {
             jobs,
             include_older: false,
+            tenants: None,
             selection,
         })
     }
@@ -164,7 +174,11 @@ impl Client {
     /// [`Client::stop_redrive`]. Jobs that finished after the plan was made are not replayed. A `limit` of 0 replays
     /// all jobs in the plan.
     pub async fn start_replay(&self, plan: &ReplayPlan, rate: Option<RateLimit>, limit: u64) -> Result<String> {
+        if plan.tenants.is_some() {
+            self.require_level_6("tenant patterns").await?;
+        }
         let request = v1::StartReplayRequest {
+            tenants: plan.tenants.clone(),
             jobs: Some(plan.selection.clone()),
             rate: rate.map(RateLimit::to_proto).transpose()?,
             limit,

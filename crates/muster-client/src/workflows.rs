@@ -13,7 +13,7 @@ use crate::duration::optional;
 use crate::encryption::codec::Codec;
 use crate::error::{Error, Result};
 use crate::jobs::definition::{Job, RawJob, decode_output};
-use crate::jobs::hooks::has_failure_hook;
+use crate::jobs::hooks::level_6_option;
 use crate::jobs::id::JobId;
 use crate::jobs::options::Enqueue;
 use crate::jobs::states::JobState;
@@ -326,8 +326,8 @@ impl Client {
     /// Enqueues all jobs in a workflow atomically. A retry with the same ID returns the original workflow.
     pub async fn run_workflow(&self, workflow: Workflow) -> Result<WorkflowRun> {
         let Workflow { id, name, mut jobs } = workflow;
-        let has_hook = has_failure_hook(jobs.iter().filter_map(|job| job.job.as_ref()));
-        self.check_failure_hooks(has_hook).await?;
+        let option = level_6_option(jobs.iter().filter_map(|job| job.job.as_ref()));
+        self.check_option(option).await?;
         for job in &mut jobs {
             if let Some(spec) = &mut job.job {
                 // Encryption needs an identifier that is unique to the job and stable across retries, so set a

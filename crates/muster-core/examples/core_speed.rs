@@ -4,9 +4,10 @@
 //! It reports the cost of accepting a job and of finishing one and starting the next, in batches of 1,000. It also
 //! reports the slowest batch, and the time to add or remove the first worker of a class.
 //!
-//! `cargo run --release -p muster-core --example core_speed [-- <queued> <tenants> <limit keys> <named>]`
+//! `cargo run --release -p muster-core --example core_speed [-- <queued> <tenants> <limit keys> <named> <shared>]`
 //!
-//! If `named` is 1, every job has its own idempotency key and ordering key.
+//! If `named` is 1, every job has its own idempotency key and ordering key. If `shared` is 1, all tenants wait for a
+//! shared concurrency limit on each key.
 
 use std::process::ExitStatus;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ struct Load {
     next: u128,
     tenants: Vec<Name>,
     /// The limit keys that the benchmark's jobs carry, or empty if they have none. Each key has a concurrency limit
-    /// that is too high to block any job.
+    /// that is too high to block any job, unless it is shared.
     keys: Vec<Name>,
     named: bool,
     running: Vec<(JobId, LeaseId)>,
@@ -37,7 +38,7 @@ struct Load {
 }
 
 impl Load {
-    fn new(tenants: usize, keys: usize, named: bool) -> Self {
+    fn new(tenants: usize, keys: usize, named: bool, shared: bool) -> Self {
         let names: Vec<Name> = (0..tenants).map(|i| format!("tenant-{i}").into()).collect();
         let mut load = Self {
             core: Core::new(),
@@ -48,7 +49,8 @@ impl Load {
             keys: (0..keys).map(|i| format!("key-{i}").into()).collect(),
             named,
             running: Vec::new(),
-            credits: 0,
+            // Spare slots make the shared limit the bottleneck.
+            credits: if shared { BATCH as u64 } else { 0 },
         };
         for chunk in load.tenants.clone().chunks(BATCH) {
             let set = |name: &Name| Command::SetTenant {
@@ -58,14 +60,18 @@ impl Load {
             };
             load.apply(chunk.iter().map(set).collect());
         }
+        if shared {
+            load.apply(vec![Command::SetLevel { level: LEVEL_MAX }]);
+        }
         load.apply(vec![Command::SetLimit(Box::new(LimitRule {
             selector: LimitSelector {
                 level: LimitLevel::Key,
                 tenants: "*".into(),
                 names: "key-*".into(),
+                shared,
             },
             rate: None,
-            concurrency: 1_000_000,
+            concurrency: if shared { BATCH / keys.max(1) } else { 1_000_000 } as u32,
             note: "".into(),
         }))]);
         let open = (0..8).map(|session| load.open(session, 10_000));
@@ -242,8 +248,8 @@ fn new_class(load: &mut Load) -> Duration {
 }
 
 #[expect(clippy::disallowed_methods, reason = "this measures the core and is not part of it")]
-fn measure(backlog: usize, tenants: usize, keys: usize, named: usize) {
-    let mut load = Load::new(tenants, keys, named == 1);
+fn measure(backlog: usize, tenants: usize, keys: usize, named: usize, shared: usize) {
+    let mut load = Load::new(tenants, keys, named == 1, shared == 1);
     let before = resident();
     let mut longest = Duration::ZERO;
     for round in 0..backlog / BATCH {
@@ -279,7 +285,7 @@ fn measure(backlog: usize, tenants: usize, keys: usize, named: usize) {
     }
     let jobs = f64::from(rounds) * BATCH as f64;
     println!(
-        "{backlog:>10} {tenants:>8} {keys:>8} {named:>6} {:>10.0} {:>10.0} {:>12.0} {per_job:>10} {:>11.1} {:>13.1}",
+        "{backlog:>10} {tenants:>8} {keys:>8} {named:>6} {shared:>6} {:>10.0} {:>10.0} {:>12.0} {per_job:>10} {:>11.1} {:>13.1}",
         accepting.as_nanos() as f64 / jobs,
         running.as_nanos() as f64 / jobs,
         jobs / (accepting + running).as_secs_f64(),
@@ -290,16 +296,17 @@ fn measure(backlog: usize, tenants: usize, keys: usize, named: usize) {
 
 fn main() {
     let given: Vec<usize> = std::env::args().skip(1).filter_map(|text| text.parse().ok()).collect();
-    if let [backlog, tenants, keys, named] = given[..] {
-        measure(backlog, tenants, keys, named);
+    if let [backlog, tenants, keys, named, shared] = given[..] {
+        measure(backlog, tenants, keys, named, shared);
         return;
     }
     println!(
-        "{:>10} {:>8} {:>8} {:>6} {:>10} {:>10} {:>12} {:>10} {:>11} {:>13}",
+        "{:>10} {:>8} {:>8} {:>6} {:>6} {:>10} {:>10} {:>12} {:>10} {:>11} {:>13}",
         "queued",
         "tenants",
         "keys",
         "named",
+        "shared",
         "ns/accept",
         "ns/run",
         "lives/s",
@@ -308,18 +315,20 @@ fn main() {
         "new class, ms"
     );
     for row in [
-        ["1000", "1", "0", "0"],
-        ["10000", "1", "0", "0"],
-        ["100000", "1", "0", "0"],
-        ["1000000", "1", "0", "0"],
-        ["10000000", "1", "0", "0"],
-        ["100000", "1", "1000", "0"],
-        ["100000", "1", "100000", "0"],
-        ["100000", "100", "0", "0"],
-        ["100000", "10000", "0", "0"],
-        ["100000", "100000", "0", "0"],
-        ["1000000", "100000", "0", "0"],
-        ["2000000", "1", "0", "1"],
+        ["1000", "1", "0", "0", "0"],
+        ["10000", "1", "0", "0", "0"],
+        ["100000", "1", "0", "0", "0"],
+        ["1000000", "1", "0", "0", "0"],
+        ["10000000", "1", "0", "0", "0"],
+        ["100000", "1", "1000", "0", "0"],
+        ["100000", "1", "100000", "0", "0"],
+        ["100000", "100", "0", "0", "0"],
+        ["100000", "10000", "0", "0", "0"],
+        ["100000", "100000", "0", "0", "0"],
+        ["1000000", "100000", "0", "0", "0"],
+        ["2000000", "1", "0", "1", "0"],
+        ["100000", "10", "1", "0", "1"],
+        ["100000", "10000", "1", "0", "1"],
     ] {
         // Measure each row in its own process, because reusing memory that an earlier row freed would understate memory
         // use.

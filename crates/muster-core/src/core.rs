@@ -48,6 +48,7 @@ use crate::storage::dirty::Dirty;
 use crate::storage::row::MetaRow;
 use crate::storage::rows::Rows;
 use crate::tenants::limit::LimitLevel;
+use crate::tenants::patterns::PatternRow;
 use crate::tenants::pauses::PauseRow;
 use crate::tenants::tenant::{Queue, Tenant};
 use crate::unique::UniqueKeys;
@@ -111,6 +112,7 @@ pub struct Core {
     pub(crate) debug: Rows<DebugRow>,
     pub(crate) settings: Rows<SettingsRow>,
     pub(crate) pauses: Rows<PauseRow>,
+    pub(crate) patterns: Rows<PatternRow>,
     pub(crate) history_quotas: Rows<HistoryQuotaRow>,
     pub(crate) live: LiveCounts,
     pub(crate) backlog: BacklogUse,
@@ -196,6 +198,8 @@ pub(crate) struct Entry {
     pub(crate) unmarked: Vec<JobRef>,
     /// The caller of the audited command that is being applied.
     pub(crate) caller: Option<Name>,
+    /// The tenants that a command with a tenant pattern has affected. Each gets its own audit record.
+    pub(crate) affected: Vec<TenantId>,
 }
 
 impl Default for Core {
@@ -261,6 +265,7 @@ impl Core {
             debug: Rows::default(),
             settings: Rows::default(),
             pauses: Rows::default(),
+            patterns: Rows::default(),
             history_quotas: Rows::default(),
             live: LiveCounts::default(),
             backlog: BacklogUse::default(),

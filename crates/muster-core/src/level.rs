@@ -265,6 +265,8 @@ features! {
     FIFTH_RELEASE => {
         /// Dead children whose failures were passed to their parents form groups of their own.
         ChildGroups,
+        /// A job can become dead when an attempt times out, instead of being retried.
+        FailOnTimeout,
         /// A job can have an `on_failure` job.
         FailureHooks,
         /// Tenants take turns at firing their timers.
@@ -278,10 +280,12 @@ features! {
         Mailboxes,
         /// A limit on memory, the backlog or a quota rejects new work, and only delays accepted work.
         Pacing,
+        /// An API key can be limited to creating tenants from a template.
+        Provisioning,
         /// A suspension can be provisional, workers learn the complete order of a job's steps, a redrive preserves that
         /// order, and a resumed job keeps its progress.
         Rechecks,
-        /// Callers can broadcast messages as records in the history.
+        /// Callers can broadcast messages and store data as records in the history.
         Records,
         /// A child that a redriven parent starts again inherits the steps of the earlier child.
         RedriveKeepsChildSteps,
@@ -293,8 +297,12 @@ features! {
         ResumableSessions,
         /// A queue or kind can retain the results of the steps of its succeeded jobs.
         RetainedSteps,
+        /// A limit rule can span tenants.
+        SharedLimits,
         /// A job that has stored steps keeps its side of an active rollout.
         StepsKeepRolloutSide,
+        /// Pauses, defaults, bulk redrives and alert rules can apply to all tenants that match a pattern.
+        TenantPatterns,
     }
 }
 

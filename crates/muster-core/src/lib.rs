@@ -84,9 +84,9 @@ pub use crate::event::{
 };
 pub use crate::history::{
     HELD, HistoryCommand, HistoryQuotaRow, HistoryRow, KEPT_IDS, KEPT_KEYS, Keep, Purge, RECORD_RETENTION, Release,
-    Removal, Removed, Retained, Revived, SetHistory, record_channel,
+    Removal, Removed, Retained, Revived, SetHistory, StoreRecords, record_channel,
 };
-pub use crate::identity::{Grant, IdentityCommand, KeyId, KeyRow, Right, Role};
+pub use crate::identity::{Grant, IdentityCommand, KeyId, KeyRow, Provisioning, Right, Role};
 pub use crate::jobs::blob::{BLOB_WAIT_MAX, Blob};
 pub use crate::jobs::debug::{DEBUG_KEY, DebugCommand, DebugRow};
 pub use crate::jobs::job::*;
@@ -133,6 +133,7 @@ pub use crate::storage::row::*;
 pub use crate::suspect::{Precaution, Suspect};
 pub use crate::tenancy::{ExportRecord, Owner, PurgeReceipt, TenancyCommand};
 pub use crate::tenants::limit::*;
+pub use crate::tenants::patterns::{PatternChange, PatternCommand, PatternPause, PatternRow, no_matching_tenant};
 pub use crate::tenants::pauses::{PauseRow, PauseTarget};
 pub use crate::tenants::quota::{Excess, Quota, QuotaBound, QuotaUse};
 pub use crate::unique::{OnConflict, Unique, UniqueRow, Until};

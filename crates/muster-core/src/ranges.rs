@@ -333,6 +333,14 @@ impl LimitRule {
         if selector.level == LimitLevel::Cluster && &*selector.tenants != "*" {
             return Err(OutOfRange::new("tenants", &selector.tenants, "* at this level"));
         }
+        if selector.shared && selector.level <= LimitLevel::Tenant {
+            let allowed = "queue, kind or key for a shared limit";
+            return Err(OutOfRange::new("level", selector.level.as_str(), allowed));
+        }
+        if selector.shared && !selector.tenants.ends_with('*') {
+            let allowed = "a prefix followed by * for a shared limit";
+            return Err(OutOfRange::new("tenants", &selector.tenants, allowed));
+        }
         check_if_any("concurrency", self.concurrency, &CONCURRENCY)?;
         let rate = self.rate.as_ref();
         rate.map_or(Ok(()), RateLimit::check)

@@ -25,7 +25,8 @@ macro_rules! eq_and_hash {
 
 eq_and_hash!(Backoff: policy);
 eq_and_hash!(ListBackoff: delays);
-eq_and_hash!(Redrive: id, jobs, rate, limit, revived, not_revived, waits, begun_at, ended_at, stopped, skipped, replay);
+eq_and_hash!(Redrive: id, jobs, rate, limit, revived, not_revived, waits, begun_at, ended_at, stopped, skipped, replay,
+    tenants, remaining_tenants, remaining_tenant_count);
 
 impl Eq for Policy {}
 

@@ -75,6 +75,7 @@ macro_rules! call_table {
                 call purge_history(PurgeHistoryRequest) -> PurgeHistoryResponse;
                 call count_history(CountHistoryRequest) -> CountHistoryResponse;
                 call_with_jobs write_record(WriteRecordRequest) -> WriteRecordResponse;
+                call_with_jobs store_records(StoreRecordsRequest) -> StoreRecordsResponse;
                 // DeadJobService
                 call list_dead_groups(ListDeadGroupsRequest) -> ListDeadGroupsResponse;
                 call start_redrive(StartRedriveRequest) -> StartRedriveResponse;
@@ -88,6 +89,11 @@ macro_rules! call_table {
                 call suspend_tenant(SuspendTenantRequest) -> SuspendTenantResponse;
                 call resume_tenant(ResumeTenantRequest) -> ResumeTenantResponse;
                 call purge_tenant(PurgeTenantRequest) -> PurgeTenantResponse;
+                // TenantPatternService
+                call pause_by_pattern(PauseByPatternRequest) -> PauseByPatternResponse;
+                call resume_by_pattern(ResumeByPatternRequest) -> ResumeByPatternResponse;
+                call set_defaults_by_pattern(SetDefaultsByPatternRequest) -> SetDefaultsByPatternResponse;
+                call list_pattern_settings(ListPatternSettingsRequest) -> ListPatternSettingsResponse;
                 // KeyService
                 call create_key(CreateKeyRequest) -> CreateKeyResponse;
                 call list_keys(ListKeysRequest) -> ListKeysResponse;

@@ -10,7 +10,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 /// The services whose health is reported. The empty name means the whole node.
-pub(crate) const SERVICES: [&str; 24] = [
+pub(crate) const SERVICES: [&str; 25] = [
     "",
     "muster.v1.JobService",
     "muster.v1.WorkerService",
@@ -34,6 +34,7 @@ pub(crate) const SERVICES: [&str; 24] = [
     "muster.v1.UsageService",
     "muster.v1.RolloutService",
     "muster.v1.ReplayService",
+    "muster.v1.TenantPatternService",
     "muster.v1.WatchTokenService",
 ];
 

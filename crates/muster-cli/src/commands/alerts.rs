@@ -80,6 +80,9 @@ pub struct RuleArgs {
     /// Fire only after the condition has held for this long, up to 24h [default: 0s]
     #[arg(long = "for", value_parser = parse::duration, value_name = "DURATION")]
     min_duration: Option<Duration>,
+    /// Monitor the jobs of all current and future tenants that match this pattern together, e.g. 'customer-*'
+    #[arg(long, value_name = "PATTERN", value_parser = crate::input::tenant_pattern::pattern)]
+    tenants: Option<String>,
     /// Only jobs in this queue
     #[arg(long)]
     queue: Option<String>,
@@ -177,6 +180,7 @@ impl RuleArgs {
             window: self.window.map(message::duration),
             queue: self.queue.unwrap_or_default(),
             kind: self.kind.unwrap_or_default(),
+            tenants: self.tenants,
             grouping: grouping.into(),
             notify: webhooks.chain(job).collect(),
             min_duration: self

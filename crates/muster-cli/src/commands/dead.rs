@@ -5,14 +5,16 @@ use std::time::{Duration, Instant, SystemTime};
 
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
-use muster_client::{DeadGroup, JobSearch, NewRedrive, RateLimit, RedriveInfo};
+use muster_client::{Client, DeadGroup, JobSearch, NewRedrive, RateLimit, RedriveInfo};
 use serde_json::{Value, json};
 
 use crate::commands::jobs;
-use crate::commands::{Run, Stale, history};
+use crate::commands::{Run, Stale, across, history};
 use crate::failure::Failure;
+use crate::input::job_filter::FinishTime;
 use crate::input::parse;
 use crate::input::payload;
+use crate::input::tenant_pattern::TenantPattern;
 use crate::output::human;
 use crate::output::json;
 
@@ -20,7 +22,10 @@ use crate::output::json;
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// List dead jobs grouped by kind and error, largest group first
-    Groups,
+    Groups {
+        #[command(flatten)]
+        tenants: TenantPattern,
+    },
     /// List the jobs of a group, newest first
     List {
         /// Group id, as shown by `muster dead groups`
@@ -49,6 +54,8 @@ pub enum Verb {
         /// Only count the matching jobs
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        tenants: TenantPattern,
     },
 }
 
@@ -58,6 +65,10 @@ pub struct Redrive {
     /// Group id, as shown by `muster dead groups`
     #[arg(long)]
     group: String,
+    #[command(flatten)]
+    tenants: TenantPattern,
+    #[command(flatten)]
+    finished: FinishTime,
     /// Maximum redrive rate, e.g. 50/s or 600/m [default: unlimited]
     #[arg(long, value_parser = parse::rate)]
     rate: Option<RateLimit>,
@@ -65,7 +76,7 @@ pub struct Redrive {
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
     /// Replace the jobs' payloads: JSON text, @FILE for a file, or - for standard input
-    #[arg(long, short = 'p', value_name = "JSON|@FILE|-", conflicts_with = "merge")]
+    #[arg(long, short = 'p', value_name = "JSON|@FILE|-", conflicts_with_all = ["merge", "tenants"])]
     payload: Option<String>,
     /// Apply this JSON merge patch (RFC 7396) to each payload: its fields replace existing ones, and null removes a field
     #[arg(long, value_name = "JSON", value_parser = json_object)]
@@ -95,13 +106,15 @@ const REDRIVES: [&str; 7] = [
     "NOT REDRIVEN",
     "WAITING FOR",
 ];
-const GROUPS: [&str; 6] = ["GROUP", "JOBS", "FIRST", "LAST", "KIND", "LAST ERROR"];
+const GROUPS: [&str; 7] = ["GROUP", "JOBS", "FIRST", "LAST", "KIND", "LAST ERROR", "TENANTS"];
 /// The maximum length of an error message in the tables of dead jobs and redrives, in characters.
 const ERROR_CHARS: usize = 80;
+/// The number of tenants that the table names for each group.
+const TENANTS_SHOWN: usize = 3;
 
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     match verb {
-        Verb::Groups => groups(run).await,
+        Verb::Groups { tenants } => groups(run, tenants.get()).await,
         Verb::List { group, limit, stale } => jobs::list(run, group_search(group), None, limit, stale).await,
         Verb::Redrive(args) => redrive(run, args).await,
         Verb::Redrives => {
@@ -122,7 +135,14 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             run.output.text(redrive_json(&redrive), &summary(&redrive));
             Ok(())
         }
-        Verb::Discard { group, dry_run } => history::purge(run, &group_search(group), dry_run).await,
+        Verb::Discard {
+            group,
+            dry_run,
+            tenants,
+        } => match tenants.get() {
+            Some(pattern) => history::purge_across(run, &group_search(group), pattern, dry_run).await,
+            None => history::purge(run, &group_search(group), dry_run).await,
+        },
     }
 }
 
@@ -141,19 +161,14 @@ fn group_search(group: String) -> JobSearch {
 
 async fn redrive(run: &Run, args: Redrive) -> Result<(), Failure> {
     let mut jobs = group_search(args.group);
+    args.finished.restrict(&mut jobs);
     let payload = args.payload.as_deref();
     let payload = payload
         .map(|payload| payload::read("any", Some(payload), None))
         .transpose()?;
-    let count = run.client.count_history(&jobs).await;
-    let count = count.map_err(|error| Failure::new("count the jobs to redrive", error))?;
-    let count = args.limit.map_or(count, |limit| count.min(limit));
+    let count = count_jobs(run, &jobs, args.tenants.get()).await?.at_most(args.limit);
     if args.dry_run {
-        let value = json!({ "jobs": count, "redriven": false });
-        run.output.text(
-            value,
-            &format!("up to {} job(s) would be redriven", human::count(count)),
-        );
+        report_dry_run(run, count);
         return Ok(());
     }
     if payload.is_some() {
@@ -167,7 +182,7 @@ async fn redrive(run: &Run, args: Redrive) -> Result<(), Failure> {
         payload: payload.map(|payload| (payload.payload, payload.content_type)),
         merge_json: args.merge,
     };
-    let started = start(run, &redrive, args.keep_steps).await;
+    let started = start(run, &redrive, args.keep_steps, args.tenants.get()).await;
     let id = started.map_err(|error| {
         Failure::new("redrive the group", error)
             .if_unknown("check `muster dead redrives`; it is safe to retry the command")
@@ -182,17 +197,39 @@ async fn redrive(run: &Run, args: Redrive) -> Result<(), Failure> {
     };
     run.output.text(redrive_json(&redrive), &summary(&redrive));
     report_skipped(run, &redrive);
-    report_missing(run, &redrive, count);
+    report_missing(run, &redrive, count.jobs);
     Ok(())
 }
 
+/// Counts the finished jobs that match a filter, in the command's tenant or in those that match a pattern.
+pub(super) async fn count_jobs(run: &Run, jobs: &JobSearch, tenants: Option<&str>) -> Result<across::Count, Failure> {
+    let count = async |client: Client| client.count_history(jobs).await;
+    across::count(run, "count the jobs to redrive", tenants, count).await
+}
+
+pub(super) fn report_dry_run(run: &Run, count: across::Count) {
+    let text = format!("up to {} would be redriven", count.text());
+    run.output.text(count.dry_run_json("redriven"), &text);
+}
+
 /// Starts a bulk redrive and returns its id.
-pub(super) async fn start(run: &Run, redrive: &NewRedrive, keep_steps: bool) -> muster_client::Result<String> {
-    if keep_steps {
-        run.client.start_redrive_keeping_steps(redrive).await
-    } else {
-        run.client.start_redrive(redrive).await
+pub(super) async fn start(
+    run: &Run,
+    redrive: &NewRedrive,
+    keep_steps: bool,
+    tenants: Option<&str>,
+) -> muster_client::Result<String> {
+    match tenants {
+        Some(tenants) => run.client.start_redrive_by_pattern(tenants, redrive, keep_steps).await,
+        None if keep_steps => run.client.start_redrive_keeping_steps(redrive).await,
+        None => run.client.start_redrive(redrive).await,
     }
+}
+
+/// Describes the tenants that a redrive by pattern has not finished, if there are any.
+pub(super) fn remaining_tenants(redrive: &RedriveInfo) -> Option<String> {
+    let count = redrive.remaining_tenant_count;
+    (count > 0).then(|| across::remaining_text(&redrive.remaining_tenants, count))
 }
 
 /// Warns if a completed redrive has visited fewer jobs than were counted before it started.
@@ -298,17 +335,25 @@ pub(super) fn summary(redrive: &RedriveInfo) -> String {
     if redrive.not_revived > 0 {
         let _ = write!(text, ", {} were skipped", human::count(redrive.not_revived));
     }
+    if let Some(remaining) = remaining_tenants(redrive).filter(|_| redrive.ended_at.is_some()) {
+        let _ = write!(text, "; {remaining}");
+    }
     text
 }
 
 fn redrive_row(redrive: &RedriveInfo, now: SystemTime) -> Vec<String> {
+    let tenants = redrive.tenants.as_ref().map(|pattern| format!("(tenants {pattern})"));
     vec![
         redrive.id.clone(),
-        [redrive.group.as_deref(), redrive.replay.then_some("(replay)")]
-            .into_iter()
-            .flatten()
-            .collect::<Vec<_>>()
-            .join(" "),
+        [
+            redrive.group.as_deref(),
+            redrive.replay.then_some("(replay)"),
+            tenants.as_deref(),
+        ]
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>()
+        .join(" "),
         human::relative(redrive.begun_at, now),
         state(redrive).to_owned(),
         human::count(redrive.revived),
@@ -318,7 +363,7 @@ fn redrive_row(redrive: &RedriveInfo, now: SystemTime) -> Vec<String> {
 }
 
 pub(super) fn redrive_json(redrive: &RedriveInfo) -> Value {
-    json!({
+    let mut value = json!({
         "id": redrive.id,
         "group": redrive.group,
         "replay": redrive.replay,
@@ -329,16 +374,31 @@ pub(super) fn redrive_json(redrive: &RedriveInfo) -> Value {
         "waits": redrive.waits,
         "begun_at": redrive.begun_at.and_then(json::rfc3339),
         "ended_at": redrive.ended_at.and_then(json::rfc3339),
-    })
+    });
+    add_tenants(&mut value, redrive);
+    value
 }
 
-async fn groups(run: &Run) -> Result<(), Failure> {
-    let found = run.client.dead_groups().await;
+/// Adds the pattern and the unfinished tenants of a redrive by pattern to its JSON output.
+pub(super) fn add_tenants(value: &mut Value, redrive: &RedriveInfo) {
+    if let Some(pattern) = &redrive.tenants {
+        value["tenants"] = json!(pattern);
+        value["remaining_tenants"] = json!(redrive.remaining_tenants);
+        value["remaining_tenant_count"] = json!(redrive.remaining_tenant_count);
+    }
+}
+
+async fn groups(run: &Run, tenants: Option<&str>) -> Result<(), Failure> {
+    let found = match tenants {
+        Some(pattern) => run.client.dead_groups_by_pattern(pattern).await,
+        None => run.client.dead_groups().await,
+    };
     let found = found.map_err(|error| Failure::new("list the groups of dead jobs", error))?;
     let now = SystemTime::now();
     let value = found.groups.iter().map(group_json).collect::<Value>();
     let rows = found.groups.iter().map(|group| row(group, now)).collect();
-    run.output.rows(value, &GROUPS, rows);
+    let columns = GROUPS.len() - usize::from(tenants.is_none());
+    run.output.rows(value, &GROUPS[..columns], rows);
     if found.groups.iter().any(|group| group.children) {
         run.output
             .remark("groups marked (children) passed their failures to their parents, so bulk redrives skip them");
@@ -357,18 +417,37 @@ async fn groups(run: &Run) -> Result<(), Failure> {
 
 fn row(group: &DeadGroup, now: SystemTime) -> Vec<String> {
     let children = if group.children { " (children)" } else { "" };
-    vec![
+    let mut row = vec![
         group.id.clone(),
         human::count(group.jobs),
         human::relative(group.first_at, now),
         human::relative(group.last_at, now),
         format!("{}{children}", group.kind),
         human::shorten(&group.failure.to_string(), ERROR_CHARS),
-    ]
+    ];
+    if group.tenant_count > 0 {
+        let largest: Vec<&str> = group
+            .tenants
+            .iter()
+            .take(TENANTS_SHOWN)
+            .map(|(name, _)| &**name)
+            .collect();
+        let more = if group.tenant_count > largest.len() as u64 {
+            ", …"
+        } else {
+            ""
+        };
+        row.push(format!(
+            "{}: {}{more}",
+            human::count(group.tenant_count),
+            largest.join(", ")
+        ));
+    }
+    row
 }
 
 fn group_json(group: &DeadGroup) -> Value {
-    json!({
+    let mut value = json!({
         "group": group.id,
         "jobs": group.jobs,
         "first_at": group.first_at.and_then(json::rfc3339),
@@ -378,5 +457,12 @@ fn group_json(group: &DeadGroup) -> Value {
         "error": { "class": group.failure.class, "message": group.failure.message },
         "common_message": group.common_message,
         "last_job_id": group.last_job,
-    })
+    });
+    if group.tenant_count > 0 {
+        let tenant = |(name, jobs): &(String, u64)| json!({ "tenant": name, "jobs": jobs });
+        value["tenants"] = group.tenants.iter().map(tenant).collect();
+        value["tenant_count"] = json!(group.tenant_count);
+        value["last_job_tenant"] = json!(group.last_job_tenant);
+    }
+    value
 }

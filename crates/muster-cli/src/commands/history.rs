@@ -71,6 +71,27 @@ pub(super) async fn purge(run: &Run, jobs: &JobSearch, dry_run: bool) -> Result<
     Ok(())
 }
 
+/// Like [`purge`], but in each tenant that matches a pattern.
+pub(super) async fn purge_across(run: &Run, jobs: &JobSearch, pattern: &str, dry_run: bool) -> Result<(), Failure> {
+    const ACTION: &str = "purge finished jobs";
+    let purge = async |client: muster_client::Client| match client.count_purgeable(jobs).await? {
+        count if dry_run || count == 0 => Ok(count),
+        _ => client.count_and_purge(jobs).await,
+    };
+    let mut results = super::across::each(run, ACTION, pattern, purge).await?;
+    let (count, affected) = (results.sum(|jobs| *jobs), results.affected(|jobs| *jobs));
+    let value =
+        json!({ "jobs": count, "purged": !dry_run, "tenant_count": affected, "remaining_tenants": results.remaining });
+    let outcome = if dry_run { "would be purged" } else { "purged" };
+    let text = format!(
+        "{} job(s){} {outcome}",
+        human::count(count),
+        super::across::in_tenants(affected)
+    );
+    run.output.text(value, &text);
+    results.check(ACTION)
+}
+
 /// Settings of the history.
 #[derive(Args, Debug)]
 #[group(required = true, multiple = true)]

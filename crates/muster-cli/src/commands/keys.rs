@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use clap::Subcommand;
-use muster_client::{Grant, KeyInfo, Role};
-use serde_json::json;
+use muster_client::{Grant, KeyInfo, Provisioning, Role};
+use serde_json::{Value, json};
 
 use crate::commands::Run;
 use crate::failure::Failure;
@@ -16,7 +16,7 @@ use crate::output::human;
 pub enum Verb {
     /// Create an API key and print it; the key cannot be shown again
     Create {
-        /// The key's role in the tenant: application, viewer, producer, worker, operator, tenant-admin, auditor; or cluster-admin
+        /// The key's role in the tenant: application, viewer, producer, worker, operator, tenant-admin, auditor; or cluster-admin or provisioner
         #[arg(long, value_parser = role, required_unless_present = "grant")]
         role: Option<Role>,
         /// Grant the role in all current and future tenants
@@ -34,6 +34,17 @@ pub enum Verb {
         /// Print the key and its credentials for the SQS API as environment variables
         #[arg(long)]
         sqs: bool,
+        /// For --role provisioner: the text with which the name of each new tenant must start
+        #[arg(long, required_if_eq("role", "provisioner"), requires = "template", conflicts_with_all = ["grant", "sqs"])]
+        prefix: Option<String>,
+        /// For --role provisioner: the tenant whose settings and quotas each new tenant receives
+        #[arg(
+            long,
+            value_name = "TENANT",
+            required_if_eq("role", "provisioner"),
+            requires = "prefix"
+        )]
+        template: Option<String>,
     },
     /// List the keys that have a role in the tenant, without their secrets
     List {
@@ -50,7 +61,7 @@ pub enum Verb {
 
 fn role(text: &str) -> Result<Role, String> {
     Role::parse(text).ok_or_else(|| {
-        "expected application, viewer, producer, worker, operator, tenant-admin, cluster-admin or auditor".to_owned()
+        "expected application, viewer, producer, worker, operator, tenant-admin, cluster-admin, auditor or provisioner".to_owned()
     })
 }
 
@@ -71,7 +82,28 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             name,
             expires,
             sqs,
+            prefix,
+            template,
         } => {
+            if let Some((prefix, template)) = prefix.zip(template) {
+                if role != Some(Role::Provisioner) {
+                    return Err(Failure::usage(
+                        "create a key",
+                        "--prefix and --template need --role provisioner",
+                    ));
+                }
+                let (name, provisioning) = (name.unwrap_or_default(), Provisioning { prefix, template });
+                let created = run
+                    .client
+                    .issue_provisioning_key(&name, provisioning.clone(), expires)
+                    .await;
+                let key = created.map_err(not_created)?;
+                run.output.text(
+                    json!({ "secret": key.secret, "key": key_json(&key.info, Some(&provisioning)) }),
+                    &key.secret,
+                );
+                return Ok(());
+            }
             let is_for_all = all_tenants || role == Some(Role::ClusterAdmin);
             grant.extend(role.map(|role| Grant {
                 tenant: if is_for_all { "*" } else { "" }.to_owned(),
@@ -80,11 +112,17 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             create(run, &name.unwrap_or_default(), &grant, expires, sqs).await
         }
         Verb::List { all_tenants } => {
-            let keys = run.client.keys(all_tenants).await;
+            let keys = run.client.keys_with_provisioning(all_tenants).await;
             let keys = keys.map_err(|error| Failure::new("list the keys", error))?;
             let now = SystemTime::now();
-            let rows = keys.iter().map(|key| row(key, now)).collect();
-            run.output.rows(json!(keys), &KEYS, rows);
+            let rows = keys
+                .iter()
+                .map(|(key, provisioning)| row(key, provisioning.as_ref(), now))
+                .collect();
+            let value = keys
+                .iter()
+                .map(|(key, provisioning)| key_json(key, provisioning.as_ref()));
+            run.output.rows(value.collect::<Value>(), &KEYS, rows);
             Ok(())
         }
         Verb::Revoke { id } => {
@@ -106,9 +144,7 @@ pub(super) async fn create(
     with_sqs: bool,
 ) -> Result<(), Failure> {
     let created = run.client.issue_key(name, grants, ttl).await;
-    let key = created.map_err(|error| {
-        Failure::new("create a key", error).if_unknown("it is safe to retry the command, which creates another key")
-    })?;
+    let key = created.map_err(not_created)?;
     let mut json = json!({ "secret": key.secret, "key": key.info });
     let mut text = key.secret.clone();
     if let Some(sqs) = &key.sqs {
@@ -129,11 +165,25 @@ pub(super) async fn create(
     Ok(())
 }
 
+fn not_created(error: muster_client::Error) -> Failure {
+    Failure::new("create a key", error).if_unknown("it is safe to retry the command, which creates another key")
+}
+
+fn key_json(key: &KeyInfo, provisioning: Option<&Provisioning>) -> Value {
+    let mut value = json!(key);
+    if let Some(provisioning) = provisioning {
+        value["provisioning"] = json!(provisioning);
+    }
+    value
+}
+
 const KEYS: [&str; 6] = ["ID", "NAME", "ROLES", "CREATED", "EXPIRES", "LAST USED"];
 
-fn row(key: &KeyInfo, now: SystemTime) -> Vec<String> {
+fn row(key: &KeyInfo, provisioning: Option<&Provisioning>, now: SystemTime) -> Vec<String> {
     let role = |grant: &Grant| format!("{}={}", grant.tenant, grant.role.map_or("?", Role::as_str));
-    let roles: Vec<String> = key.grants.iter().map(role).collect();
+    let restriction =
+        provisioning.map(|Provisioning { prefix, template }| format!("(prefix {prefix}, template {template})"));
+    let roles: Vec<String> = key.grants.iter().map(role).chain(restriction).collect();
     vec![
         key.id.clone(),
         human::shorten(&key.name, 40),

@@ -7,10 +7,11 @@ use muster_client::LimitLevel;
 use serde_json::{Value, json};
 
 use crate::commands::pauses::Pauses;
-use crate::commands::{Run, debug, names};
+use crate::commands::{Run, debug, names, patterns};
 use crate::failure::Failure;
 use crate::input::defaults::{self, DefaultsArgs};
 use crate::input::parse;
+use crate::input::tenant_pattern::TenantPattern;
 use crate::output::table;
 use crate::views::kinds;
 
@@ -26,11 +27,15 @@ pub enum Verb {
         /// The reason, shown to other operators; at most 1 KiB
         #[arg(long, default_value = "")]
         note: String,
+        #[command(flatten)]
+        tenants: TenantPattern,
     },
     /// Resume a paused kind
     Resume {
         /// Kind name
         kind: String,
+        #[command(flatten)]
+        tenants: TenantPattern,
     },
     /// Show a kind and its default job options
     Get {
@@ -43,6 +48,8 @@ pub enum Verb {
         kind: String,
         #[command(flatten)]
         defaults: Box<DefaultsArgs>,
+        #[command(flatten)]
+        tenants: TenantPattern,
     },
     /// Put every job of a kind that starts an attempt into debug mode, for a limited time
     Debug {
@@ -79,7 +86,10 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                     .collect(),
             );
         }
-        Verb::Pause { kind, note } => {
+        Verb::Pause { kind, note, tenants } => {
+            if let Some(tenants) = tenants.get() {
+                return patterns::pause(run, LimitLevel::Kind, &kind, tenants, &note).await;
+            }
             let action = format!("pause kind {kind:?}");
             run.client
                 .pause_kind(&kind, &note)
@@ -91,56 +101,41 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             );
             names::warn_if_unused(run, LimitLevel::Kind, &kind).await;
         }
-        Verb::Resume { kind } => {
+        Verb::Resume { kind, tenants } => {
+            if let Some(tenants) = tenants.get() {
+                return patterns::resume(run, LimitLevel::Kind, &kind, tenants).await;
+            }
             let action = format!("resume kind {kind:?}");
             run.client
                 .resume_kind(&kind)
                 .await
                 .map_err(|error| retryable_failure(action, error))?;
-            run.output.text(
-                json!({ "name": kind, "paused": false }),
-                &format!("kind {kind} resumed"),
-            );
+            patterns::report_resumed(run, LimitLevel::Kind, &kind).await;
             names::warn_if_unused(run, LimitLevel::Kind, &kind).await;
         }
         Verb::Get { kind } => {
             let failed = |error| Failure::new(format!("get kind {kind:?}"), error);
             let found = run.client.get_kind(&kind).await.map_err(failed)?;
-            let retains_steps = run.client.kind_retains_steps(&kind).await.map_err(failed)?;
+            let all = run.client.defaults(LimitLevel::Kind, &kind).await.map_err(failed)?;
             let pauses = Pauses::fetch(run, "kind", found.paused).await;
             let more = [
                 ("paused", pauses.text(&kind)),
                 ("note", found.note.clone()),
-                ("defaults", defaults::full_text(&found.defaults, retains_steps)),
+                ("defaults", defaults::full_text(&all)),
             ];
             let page = table::settings(&kinds::KINDS, kinds::row(&found), more);
             let mut value = kinds::json(&found);
-            value["defaults"] = defaults::full_json(&found.defaults, retains_steps);
+            value["defaults"] = defaults::full_json(&all);
             run.output.text(pauses.json(&kind, value), &page);
+            patterns::remark_defaults(run, LimitLevel::Kind, &kind).await;
             names::warn_if_unused(run, LimitLevel::Kind, &kind).await;
         }
-        Verb::Set { kind, defaults } => set_defaults(run, &kind, *defaults).await?,
+        Verb::Set {
+            kind,
+            defaults,
+            tenants,
+        } => super::defaults::set(run, LimitLevel::Kind, &kind, *defaults, tenants.get()).await?,
     }
-    Ok(())
-}
-
-async fn set_defaults(run: &Run, kind: &str, args: DefaultsArgs) -> Result<(), Failure> {
-    let sets_retain_steps = args.sets_retain_steps();
-    let (set, clear) = args.split();
-    let failed = |error| retryable_failure(format!("set the defaults of kind {kind:?}"), error);
-    let defaults = run.client.set_kind_defaults(kind, &set, &clear).await.map_err(failed)?;
-    let retains_steps = if sets_retain_steps {
-        let failed = |error| retryable_failure(format!("set --retain-steps for kind {kind:?}"), error);
-        run.client.retain_kind_steps(kind).await.map_err(failed)?;
-        true
-    } else {
-        let failed = |error| Failure::new(format!("read the new defaults of kind {kind:?}"), error);
-        run.client.kind_retains_steps(kind).await.map_err(failed)?
-    };
-    let value = json!({ "name": kind, "defaults": defaults::full_json(&defaults, retains_steps) });
-    let text = defaults::summary(&format!("kind {kind}"), &defaults, retains_steps);
-    run.output.text(value, &text);
-    names::warn_if_unused(run, LimitLevel::Kind, kind).await;
     Ok(())
 }
 

@@ -18,7 +18,7 @@ pub enum Verb {
     /// Create a limit, or replace the one with the same level and patterns; it takes effect immediately
     ///
     /// The limit applies separately to each name that it matches: `limit set key '*' --concurrency 5` allows five running jobs per key. If
-    /// several limits match a name, only the most specific one applies.
+    /// several limits match a name, only the most specific one applies. Limits with --shared apply in addition.
     Set {
         #[command(flatten)]
         what: What,
@@ -59,9 +59,12 @@ pub struct What {
     /// Name of a queue, kind or key, or a prefix followed by `*`; omit it for the cluster and tenant levels
     #[arg(required_if_eq_any([("level", "queue"), ("level", "kind"), ("level", "key")]))]
     names: Option<String>,
-    /// The tenants that the limit applies to: a name, or a prefix followed by `*` [default: --tenant]
+    /// The tenants that the limit applies to: a name, or a prefix followed by `*` [default: --tenant, or * with --shared]
     #[arg(long, value_name = "PATTERN")]
     tenants: Option<String>,
+    /// All matching tenants share one limiter for each queue, kind or key, in proportion to their weights
+    #[arg(long)]
+    shared: bool,
 }
 
 impl What {
@@ -105,21 +108,33 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 .limits(all_tenants)
                 .await
                 .map_err(|error| Failure::new("list the limits", error))?;
-            let value = rules.iter().map(limits::info_json).collect::<Value>();
-            run.output
-                .rows(value, &limits::RULES, rules.iter().map(limits::info_row).collect());
+            let shared = run.client.shared_limits().await;
+            let shared = shared.map_err(|error| Failure::new("list the shared limits", error))?;
+            let shared_json = shared.iter().map(limits::info_json).map(limits::mark_shared);
+            let value = rules
+                .iter()
+                .map(limits::info_json)
+                .chain(shared_json)
+                .collect::<Value>();
+            let rows = rules
+                .iter()
+                .map(limits::info_row)
+                .chain(shared.iter().map(limits::shared_row));
+            run.output.rows(value, &limits::RULES, rows.collect());
             Ok(())
         }
         Verb::Explain { level, name } => {
             let name = name.unwrap_or_default();
             let action = format!("explain the limit of {}", named(level, &name));
-            let explained = run
-                .client
-                .explain_limit(level, &name)
-                .await
-                .map_err(|error| Failure::new(action, error))?;
-            show(run, level, &name, &explained);
+            let client = &run.client;
+            let both = futures::try_join!(
+                client.explain_limit(level, &name),
+                client.explain_shared_limits(level, &name)
+            );
+            let (explained, shared) = both.map_err(|error| Failure::new(action, error))?;
+            show(run, level, &name, &explained, &shared);
             if let LimitLevel::Queue | LimitLevel::Kind = level
+                && shared.is_empty()
                 && explained.running + explained.waiting == 0
             {
                 names::warn_if_unused(run, level, &name).await;
@@ -127,17 +142,22 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             Ok(())
         }
         Verb::Delete { what } => {
-            let selector = what.selector();
+            let (is_shared, selector) = (what.shared, what.selector());
+            let (noun, deleted) = if is_shared {
+                ("shared limit", run.client.delete_shared_limit(&selector).await)
+            } else {
+                ("limit", run.client.delete_limit(&selector).await)
+            };
             let what = limits::selector(&selector);
-            let action = format!("delete the limit of {what}");
-            run.client.delete_limit(&selector).await.map_err(|error| {
+            let action = format!("delete the {noun} of {what}");
+            deleted.map_err(|error| {
                 Failure::new(action, error).if_unknown(
                     "retry the command; the error \"there is no limit\" means that the first call succeeded",
                 )
             })?;
             run.output.text(
                 json!({ "deleted": limits::selector_json(&selector) }),
-                &format!("deleted the limit of {what}"),
+                &format!("deleted the {noun} of {what}"),
             );
             Ok(())
         }
@@ -161,6 +181,13 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 }
 
 async fn set(run: &Run, what: What, given: Limits) -> Result<(), Failure> {
+    if what.shared && what.tenants.as_deref() == Some("") {
+        return Err(Failure::usage(
+            "set the shared limit",
+            "--tenants is empty; use '*' for all tenants",
+        ));
+    }
+    let is_shared = what.shared;
     let mut limit = Limit::new(what.selector());
     limit.rate = given.rate.map(|rate| RateLimit {
         burst: given.burst.unwrap_or(0),
@@ -169,6 +196,11 @@ async fn set(run: &Run, what: What, given: Limits) -> Result<(), Failure> {
     limit.concurrency = given.concurrency.unwrap_or(0);
     limit.note = given.note;
     let action = format!("set the limit of {}", limits::selector(&limit.selector));
+    if is_shared {
+        return set_shared(run, &limit)
+            .await
+            .map_err(|error| retryable_failure(action, error));
+    }
     let limit = run
         .client
         .set_limit(&limit)
@@ -198,9 +230,44 @@ async fn set(run: &Run, what: What, given: Limits) -> Result<(), Failure> {
     Ok(())
 }
 
-fn show(run: &Run, level: LimitLevel, name: &str, explained: &LimiterInfo) {
-    let page = limits::page(&named(level, name), explained, SystemTime::now());
-    run.output.text(limits::limiter_json(level, name, explained), &page);
+async fn set_shared(run: &Run, limit: &Limit) -> muster_client::Result<()> {
+    let limit = run.client.set_shared_limit(limit).await?;
+    // The limit is already set, so a failure of this call does not matter.
+    let rules = run.client.shared_limits().await.unwrap_or_default();
+    let rivals = rules.iter().map(|rule| &rule.limit);
+    let overlaps = limits::overlaps(
+        &limit,
+        rivals.filter(|rule| rule.selector.tenants == limit.selector.tenants),
+    );
+    let lines = std::iter::once(format!("shared {}", limits::line(&limit))).chain(overlaps);
+    run.output.text(
+        limits::mark_shared(limits::json(&limit)),
+        &lines.collect::<Vec<_>>().join("\n  "),
+    );
+    if rules.iter().any(|rule| rule.limit == limit && rule.names == 0)
+        && (limit.rate.is_some() || limit.concurrency > 0)
+    {
+        run.output.remark("the limit currently matches no jobs");
+    }
+    Ok(())
+}
+
+fn show(run: &Run, level: LimitLevel, name: &str, explained: &LimiterInfo, shared: &[LimiterInfo]) {
+    let (what, now) = (named(level, name), SystemTime::now());
+    let mut pages = vec![limits::page(&what, explained, now)];
+    pages.extend(
+        shared
+            .iter()
+            .map(|limiter| limits::page(&format!("{what}, shared between tenants"), limiter, now)),
+    );
+    let mut value = limits::limiter_json(level, name, explained);
+    if !shared.is_empty() {
+        value["shared"] = shared
+            .iter()
+            .map(|limiter| limits::limiter_json(level, name, limiter))
+            .collect();
+    }
+    run.output.text(value, &pages.join("\n\n"));
 }
 
 fn named(level: LimitLevel, name: &str) -> String {

@@ -1,5 +1,6 @@
 //! The client subcommands of the `muster` binary, with one module per top-level command.
 
+mod across;
 mod admin;
 mod alerts;
 mod audit;
@@ -9,6 +10,7 @@ mod cluster;
 mod context;
 mod dead;
 mod debug;
+mod defaults;
 pub(crate) mod events;
 mod history;
 pub(crate) mod jobs;
@@ -19,7 +21,9 @@ pub(crate) mod limits;
 mod login;
 mod names;
 pub(crate) mod offline;
+mod ordering_keys;
 mod outbox;
+mod patterns;
 mod pauses;
 pub(crate) mod queues;
 mod rollouts;

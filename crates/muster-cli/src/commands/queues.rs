@@ -6,10 +6,11 @@ use muster_server::ranges;
 use serde_json::{Value, json};
 
 use crate::commands::pauses::Pauses;
-use crate::commands::{Run, Stale, names};
+use crate::commands::{Run, Stale, names, ordering_keys, patterns};
 use crate::failure::Failure;
 use crate::input::defaults::{self, DefaultsArgs};
 use crate::input::parse;
+use crate::input::tenant_pattern::TenantPattern;
 use crate::output::table;
 use crate::views::limits;
 use crate::views::queues;
@@ -29,11 +30,15 @@ pub enum Verb {
         /// The reason, shown to other operators; at most 1 KiB
         #[arg(long, default_value = "")]
         note: String,
+        #[command(flatten)]
+        tenants: TenantPattern,
     },
     /// Resume a paused queue
     Resume {
         /// Queue name
         queue: String,
+        #[command(flatten)]
+        tenants: TenantPattern,
     },
     /// Set or remove a queue's weight, which determines its share of the tenant's worker time
     Weight {
@@ -58,6 +63,8 @@ pub enum Verb {
         queue: String,
         #[command(flatten)]
         defaults: Box<DefaultsArgs>,
+        #[command(flatten)]
+        tenants: TenantPattern,
     },
     /// List the ordering keys that are blocked by a dead job
     Held {
@@ -69,7 +76,16 @@ pub enum Verb {
         /// Queue name
         queue: String,
         /// The ordering key
-        key: String,
+        #[arg(required_unless_present = "all", conflicts_with_all = ["all", "dry_run", "tenants"])]
+        key: Option<String>,
+        /// Release every ordering key of the queue that a dead job blocks
+        #[arg(long)]
+        all: bool,
+        /// Only count the blocked keys
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        tenants: TenantPattern,
     },
 }
 
@@ -95,7 +111,10 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             run.output
                 .rows_with_freshness(value, &queues::HEADINGS, rows, stale.as_ref());
         }
-        Verb::Pause { queue, note } => {
+        Verb::Pause { queue, note, tenants } => {
+            if let Some(tenants) = tenants.get() {
+                return patterns::pause(run, LimitLevel::Queue, &queue, tenants, &note).await;
+            }
             let action = format!("pause queue {queue:?}");
             run.client
                 .pause_queue(&queue, &note)
@@ -107,16 +126,16 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             );
             names::warn_if_unused(run, LimitLevel::Queue, &queue).await;
         }
-        Verb::Resume { queue } => {
+        Verb::Resume { queue, tenants } => {
+            if let Some(tenants) = tenants.get() {
+                return patterns::resume(run, LimitLevel::Queue, &queue, tenants).await;
+            }
             let action = format!("resume queue {queue:?}");
             run.client
                 .resume_queue(&queue)
                 .await
                 .map_err(|error| retryable_failure(action, error))?;
-            run.output.text(
-                json!({ "name": queue, "paused": false }),
-                &format!("queue {queue} resumed"),
-            );
+            patterns::report_resumed(run, LimitLevel::Queue, &queue).await;
             names::warn_if_unused(run, LimitLevel::Queue, &queue).await;
         }
         Verb::Weight { queue, weight, none: _ } => {
@@ -135,21 +154,26 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
         Verb::Get { queue } => {
             let failed = |error| Failure::new(format!("get queue {queue:?}"), error);
             let found = run.client.get_queue(&queue).await.map_err(failed)?;
-            let retains_steps = run.client.queue_retains_steps(&queue).await.map_err(failed)?;
+            let all = run.client.defaults(LimitLevel::Queue, &queue).await.map_err(failed)?;
             let pauses = Pauses::fetch(run, "queue", found.paused).await;
             let more = [
                 ("paused", pauses.text(&queue)),
                 ("unroutable", found.unroutable.to_string()),
                 ("note", found.note.clone()),
-                ("defaults", defaults::full_text(&found.defaults, retains_steps)),
+                ("defaults", defaults::full_text(&all)),
             ];
             let page = table::settings(&queues::HEADINGS, queues::row(&found), more);
             let mut value = queues::json(&found);
-            value["defaults"] = defaults::full_json(&found.defaults, retains_steps);
+            value["defaults"] = defaults::full_json(&all);
             run.output.text(pauses.json(&queue, value), &page);
+            patterns::remark_defaults(run, LimitLevel::Queue, &queue).await;
             names::warn_if_unused(run, LimitLevel::Queue, &queue).await;
         }
-        Verb::Set { queue, defaults } => set_defaults(run, &queue, *defaults).await?,
+        Verb::Set {
+            queue,
+            defaults,
+            tenants,
+        } => super::defaults::set(run, LimitLevel::Queue, &queue, *defaults, tenants.get()).await?,
         Verb::Held { queue } => {
             let action = format!("list the held ordering keys of queue {queue:?}");
             let orders = run
@@ -164,7 +188,16 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 names::warn_if_unused(run, LimitLevel::Queue, &queue).await;
             }
         }
-        Verb::Release { queue, key } => {
+        Verb::Release {
+            queue,
+            key: None,
+            dry_run,
+            tenants,
+            ..
+        } => ordering_keys::release_all(run, &queue, tenants.get(), dry_run).await?,
+        Verb::Release {
+            queue, key: Some(key), ..
+        } => {
             let action = format!("release ordering key {key:?} of queue {queue:?}");
             run.client.release_order(&queue, &key).await.map_err(|error| {
                 Failure::new(action, error).if_unknown(
@@ -177,30 +210,6 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             );
         }
     }
-    Ok(())
-}
-
-async fn set_defaults(run: &Run, queue: &str, args: DefaultsArgs) -> Result<(), Failure> {
-    let sets_retain_steps = args.sets_retain_steps();
-    let (set, clear) = args.split();
-    let failed = |error| retryable_failure(format!("set the defaults of queue {queue:?}"), error);
-    let defaults = run
-        .client
-        .set_queue_defaults(queue, &set, &clear)
-        .await
-        .map_err(failed)?;
-    let retains_steps = if sets_retain_steps {
-        let failed = |error| retryable_failure(format!("set --retain-steps for queue {queue:?}"), error);
-        run.client.retain_queue_steps(queue).await.map_err(failed)?;
-        true
-    } else {
-        let failed = |error| Failure::new(format!("read the new defaults of queue {queue:?}"), error);
-        run.client.queue_retains_steps(queue).await.map_err(failed)?
-    };
-    let value = json!({ "name": queue, "defaults": defaults::full_json(&defaults, retains_steps) });
-    let text = defaults::summary(&format!("queue {queue}"), &defaults, retains_steps);
-    run.output.text(value, &text);
-    names::warn_if_unused(run, LimitLevel::Queue, queue).await;
     Ok(())
 }
 

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use clap::Args;
-use muster_client::{Backoff, JobDefaults, JobOption, OnConflict, Priority, UniqueUntil};
+use muster_client::{Backoff, ExtendedDefaults, JobDefaults, JobOption, OnConflict, Priority, UniqueUntil};
 use muster_server::ranges;
 use serde_json::{Value, json};
 
@@ -68,6 +68,10 @@ pub struct DefaultsArgs {
     /// Retain the results of a job's steps and the payloads of its signals after it has succeeded
     #[arg(long, value_name = "true|none", value_parser = or_none(only_true))]
     retain_steps: Option<Setting<()>>,
+    /// Make a job dead when an attempt times out, instead of retrying it
+    #[arg(long, value_name = "true|false|none", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(value_parser = or_none(boolean))]
+    fail_on_timeout: Option<Setting<bool>>,
 }
 
 fn or_none<T>(
@@ -96,6 +100,11 @@ fn priority(text: &str) -> Result<Priority, String> {
     text.parse().map_err(|error: muster_client::Error| error.to_string())
 }
 
+fn boolean(text: &str) -> Result<bool, String> {
+    text.parse()
+        .map_err(|_| format!("expected true or false, but got {text:?}"))
+}
+
 fn only_true(text: &str) -> Result<(), String> {
     (text == "true")
         .then_some(())
@@ -103,15 +112,10 @@ fn only_true(text: &str) -> Result<(), String> {
 }
 
 impl DefaultsArgs {
-    /// Returns whether to set the default `retain_steps`, which needs a separate call because [`JobDefaults`] lacks it.
-    pub(crate) fn sets_retain_steps(&self) -> bool {
-        self.retain_steps == Some(Setting::To(()))
-    }
-
     /// Returns the defaults to set, and the options whose defaults are to be removed.
-    pub(crate) fn split(self) -> (JobDefaults, Vec<JobOption>) {
+    pub(crate) fn split(self) -> (ExtendedDefaults, Vec<JobOption>) {
         let mut clear = Vec::new();
-        let set = JobDefaults {
+        let options = JobDefaults {
             max_attempts: pick(self.max_attempts, JobOption::MaxAttempts, &mut clear),
             max_crashes: pick(self.max_crashes, JobOption::MaxCrashes, &mut clear),
             backoff: pick(self.backoff, JobOption::Backoff, &mut clear),
@@ -126,7 +130,9 @@ impl DefaultsArgs {
             unique_until: pick(self.unique_until, JobOption::UniqueUntil, &mut clear),
             on_conflict: pick(self.on_conflict, JobOption::OnConflict, &mut clear),
         };
-        pick(self.retain_steps, JobOption::RetainSteps, &mut clear);
+        let mut set = ExtendedDefaults::from(options);
+        set.retain_steps = pick(self.retain_steps, JobOption::RetainSteps, &mut clear).is_some();
+        set.fail_on_timeout = pick(self.fail_on_timeout, JobOption::FailOnTimeout, &mut clear);
         (set, clear)
     }
 }
@@ -180,25 +186,27 @@ pub(crate) fn text(defaults: &JobDefaults) -> String {
     given.collect::<Vec<_>>().join(", ")
 }
 
-/// Like [`text`], but includes the default `retain_steps`.
-pub(crate) fn full_text(defaults: &JobDefaults, retains_steps: bool) -> String {
-    match text(defaults) {
-        others if !retains_steps => others,
-        others if others.is_empty() => "retain-steps true".to_owned(),
-        others => format!("{others}, retain-steps true"),
-    }
+/// Like [`text`], but for all defaults.
+pub(crate) fn full_text(all: &ExtendedDefaults) -> String {
+    let parts = [
+        Some(text(&all.options)).filter(|text| !text.is_empty()),
+        all.retain_steps.then(|| "retain-steps true".to_owned()),
+        all.fail_on_timeout.map(|fails| format!("fail-on-timeout {fails}")),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
 /// Formats the default job options of a queue or kind as JSON. Returns `null` if there are none.
 pub(crate) fn json(defaults: &JobDefaults) -> Value {
-    full_json(defaults, false)
+    full_json(&defaults.clone().into())
 }
 
-/// Like [`json()`], but includes the default `retain_steps` if it is set.
-pub(crate) fn full_json(defaults: &JobDefaults, retains_steps: bool) -> Value {
-    if *defaults == JobDefaults::default() && !retains_steps {
+/// Like [`json()`], but includes the defaults of release 0.5 that are set.
+pub(crate) fn full_json(all: &ExtendedDefaults) -> Value {
+    if *all == ExtendedDefaults::default() {
         return Value::Null;
     }
+    let defaults = &all.options;
     let mut value = json!({
         "max_attempts": defaults.max_attempts,
         "max_crashes": defaults.max_crashes,
@@ -214,15 +222,18 @@ pub(crate) fn full_json(defaults: &JobDefaults, retains_steps: bool) -> Value {
         "unique_until": defaults.unique_until.map(unique::show_until),
         "on_conflict": defaults.on_conflict.map(OnConflict::as_str),
     });
-    if retains_steps {
+    if all.retain_steps {
         value["retain_steps"] = json!(true);
+    }
+    if let Some(fails) = all.fail_on_timeout {
+        value["fail_on_timeout"] = json!(fails);
     }
     value
 }
 
 /// Describes all defaults of the queue or kind `what`, as confirmation after a change.
-pub(crate) fn summary(what: &str, defaults: &JobDefaults, retains_steps: bool) -> String {
-    match full_text(defaults, retains_steps) {
+pub(crate) fn summary(what: &str, defaults: &ExtendedDefaults) -> String {
+    match full_text(defaults) {
         none if none.is_empty() => format!("{what} has no defaults"),
         some => format!("defaults of {what}: {some}"),
     }
@@ -250,12 +261,12 @@ mod tests {
         let (set, clear) = line.defaults.split();
         assert_eq!(clear, [JobOption::Backoff, JobOption::PreferredLabels]);
         let expected = "max-attempts 5, attempt-timeout 2h, priority low, require gpu=a100";
-        assert_eq!(text(&set), expected);
+        assert_eq!(text(&set.options), expected);
         assert_eq!(
-            summary("queue mail", &set, false),
+            summary("queue mail", &set),
             format!("defaults of queue mail: {expected}")
         );
-        assert_eq!(json(&set)["attempt_timeout_ms"], 7_200_000);
+        assert_eq!(json(&set.options)["attempt_timeout_ms"], 7_200_000);
         assert_eq!(json(&JobDefaults::default()), Value::Null);
         for wrong in ["x", "x --max-attempts 0", "x --priority urgent", "x --require gpu"] {
             assert!(Line::try_parse_from(wrong.split(' ')).is_err(), "{wrong}");

@@ -1,7 +1,11 @@
 //! The options with which several commands select jobs.
 
+use std::time::SystemTime;
+
 use clap::Args;
 use muster_client::{JobSearch, JobState};
+
+use crate::input::parse;
 
 /// A job filter. A job must match every given option.
 #[derive(Args, Debug)]
@@ -33,6 +37,26 @@ impl JobFilter {
         (jobs.queue, jobs.kind, jobs.states) = (self.queue, self.kind, self.state);
         (jobs.tag, jobs.correlation_id) = (self.tag, self.correlation_id);
         jobs
+    }
+}
+
+/// The period in which the selected jobs finished.
+#[derive(Args, Clone, Copy, Debug)]
+pub struct FinishTime {
+    /// Select jobs that finished at or after this time: a timestamp such as 2026-01-31T08:00:00Z, or an age such as 2h
+    #[arg(long, value_parser = parse::past)]
+    ended_after: Option<SystemTime>,
+    /// Select jobs that finished before this time: a timestamp or an age
+    #[arg(long, value_parser = parse::past)]
+    ended_before: Option<SystemTime>,
+}
+
+impl FinishTime {
+    /// The clap ids of the arguments.
+    pub(crate) const ARGS: [&str; 2] = ["ended_after", "ended_before"];
+
+    pub(crate) fn restrict(self, jobs: &mut JobSearch) {
+        (jobs.ended_from, jobs.ended_before) = (self.ended_after, self.ended_before);
     }
 }
 

@@ -9,4 +9,5 @@ pub(crate) mod options_file;
 pub(crate) mod parse;
 pub(crate) mod payload;
 pub(crate) mod retention;
+pub(crate) mod tenant_pattern;
 pub(crate) mod unique;

@@ -34,13 +34,14 @@ const SYNONYMS: [(&str, &str); 9] = [
 
 /// The keys that reject `false`. It would suggest that the setting is off, although a built-in, kind or queue default
 /// applies when the key is absent.
-const KEYS_WITH_DEFAULTS: [&str; 13] = [
+const KEYS_WITH_DEFAULTS: [&str; 14] = [
     "attempt_timeout",
     "backoff",
     "catch_up",
     "cost",
     "deadline",
     "expires_in",
+    "fail_on_timeout",
     "heartbeat_timeout",
     "max_attempts",
     "max_crashes",

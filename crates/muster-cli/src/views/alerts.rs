@@ -37,7 +37,8 @@ pub(crate) fn condition(rule: &AlertRule) -> String {
     let lasting = rule
         .min_duration
         .map(|duration| format!("lasting {}", length(Some(duration))));
-    [Some(condition), lasting, queue, kind]
+    let tenants = rule.tenants.as_ref().map(|pattern| format!("tenants {pattern}"));
+    [Some(condition), lasting, tenants, queue, kind]
         .into_iter()
         .flatten()
         .collect::<Vec<_>>()
@@ -107,7 +108,7 @@ pub(crate) fn rule_json(rule: &AlertRule) -> Value {
         AlertGrouping::Total => "total",
     };
     let destination = |to: &AlertDestination| json!({ "webhook": optional(&to.webhook), "kind": optional(&to.kind), "queue": optional(&to.queue) });
-    json!({
+    let mut value = json!({
         "name": rule.name,
         "condition": condition,
         "window_ms": millis(rule.window),
@@ -116,7 +117,11 @@ pub(crate) fn rule_json(rule: &AlertRule) -> Value {
         "kind": optional(&rule.kind),
         "grouping": grouping,
         "notify": rule.notify.iter().map(destination).collect::<Value>(),
-    })
+    });
+    if let Some(pattern) = &rule.tenants {
+        value["tenants"] = json!(pattern);
+    }
+    value
 }
 
 pub(crate) fn json(status: &AlertRuleStatus) -> Value {

@@ -44,6 +44,19 @@ pub(crate) fn info_row(info: &LimitInfo) -> Vec<String> {
     ]
 }
 
+/// Like [`info_row`], for a shared limit.
+pub(crate) fn shared_row(info: &LimitInfo) -> Vec<String> {
+    let mut row = info_row(info);
+    row[1].push_str(" (shared)");
+    row
+}
+
+/// Marks the JSON object of a limit as that of a shared limit.
+pub(crate) fn mark_shared(mut value: Value) -> Value {
+    value["shared"] = true.into();
+    value
+}
+
 fn concurrency(limit: &Limit) -> String {
     match (limit.concurrency, limit.rate) {
         (0, None) => "unlimited".to_owned(),

@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::connection::rpc::rpc;
 use crate::error::{Error, Result};
 use crate::jobs::definition::{Job, RawJob};
-use crate::jobs::hooks::has_failure_hook;
+use crate::jobs::hooks::level_6_option;
 use crate::jobs::options::Enqueue;
 use crate::jobs::views::{NextJob, rfc3339, time};
 
@@ -93,7 +93,7 @@ impl From<v1::EventRule> for EventRuleInfo {
 impl Client {
     /// Creates an event rule, or replaces the rule with the same name.
     pub async fn set_event_rule(&self, rule: EventRule) -> Result<()> {
-        self.check_failure_hooks(has_failure_hook(&rule.0.job)).await?;
+        self.check_option(level_6_option(&rule.0.job)).await?;
         let message = v1::SetEventRuleRequest { rule: Some(rule.0) };
         self.change(rpc!(EventServiceClient::set_event_rule), message)
             .await

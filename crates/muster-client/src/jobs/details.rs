@@ -55,6 +55,8 @@ pub struct JobDetails {
     pub on_failure: Option<String>,
     /// Specification of the job that `on_failure` identifies.
     pub on_failure_job: Option<Box<NextJob>>,
+    /// True if the job becomes dead when an attempt times out.
+    pub fail_on_timeout: bool,
 }
 
 impl JobDetails {
@@ -97,6 +99,7 @@ impl Client {
             .map(|job| job.enqueued_by.clone())
             .filter(|name| !name.is_empty());
         let (generation, unread_signals) = message.map_or((0, 0), |job| (job.generation, job.unread_signals));
+        let fail_on_timeout = message.is_some_and(|job| job.fail_on_timeout);
         let successor = message.map(|job| job.successor.clone()).filter(|id| !id.is_empty());
         let on_failure = message.map(|job| job.on_failure.clone()).filter(|id| !id.is_empty());
         let on_failure_job = message.and_then(|job| {
@@ -138,6 +141,7 @@ impl Client {
             successor,
             on_failure,
             on_failure_job,
+            fail_on_timeout,
         };
         Ok((details, response.freshness))
     }

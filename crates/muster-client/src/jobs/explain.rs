@@ -118,6 +118,9 @@ pub enum WaitReason {
     },
     /// A rate limit, a concurrency limit or a throttle prevents the job from starting.
     Limit(Box<LimitWait>),
+    /// Like `Limit`, for a limit that several tenants share. Its numbers of jobs are 0 unless the caller may read all
+    /// tenants.
+    SharedLimit(Box<LimitWait>),
     /// Workers accept the job, but none of them has enough free slots.
     NoSlot,
     /// Another job holds this job's unique key.
@@ -368,6 +371,9 @@ impl WaitReason {
                 name: paused.name,
                 note: paused.note,
             },
+            Some(Why::Limit(wait)) if wait.rule.as_ref().is_some_and(|rule| rule.shared) => {
+                LimitWait::from_proto(wait).map_or(Self::Unknown, Self::SharedLimit)
+            }
             Some(Why::Limit(wait)) => LimitWait::from_proto(wait).map_or(Self::Unknown, Self::Limit),
             Some(Why::NoSlot(_)) => Self::NoSlot,
             Some(Why::Memory(_)) => Self::Memory,

@@ -75,32 +75,46 @@ impl Hook {
     }
 }
 
-/// Returns the error for an `on_failure` job in a cluster that would ignore it.
-pub(crate) fn failure_hooks_unsupported() -> Error {
-    let mut error = needs_level_6("`on_failure` jobs");
+/// Returns the error for a job option that the cluster would ignore.
+pub(crate) fn unsupported_option(field: &str) -> Error {
+    let mut error = needs_level_6(&format!("`{field}` jobs"));
     if let Error::NotDone(reason) = &mut error {
-        reason.field = Some("on_failure".to_owned());
+        reason.field = Some(field.to_owned());
     }
     error
 }
 
-/// Returns true if one of the jobs has an `on_failure` job.
-pub(crate) fn has_failure_hook<'a>(jobs: impl IntoIterator<Item = &'a v1::JobSpec>) -> bool {
-    jobs.into_iter().any(|job| job.on_failure.is_some())
+/// Returns the first option of these jobs that needs feature level 6.
+pub(crate) fn level_6_option<'a>(jobs: impl IntoIterator<Item = &'a v1::JobSpec>) -> Option<&'static str> {
+    jobs.into_iter().find_map(|job| {
+        let mut parts = std::iter::once(job).chain(job.on_cancel.as_deref());
+        let fails = parts.any(v1::JobSpec::fail_on_timeout).then_some("fail_on_timeout");
+        job.on_failure.as_ref().map(|_| "on_failure").or(fails)
+    })
 }
 
 impl Client {
-    /// Fails if a request has an `on_failure` job that a node of release 0.4 could silently ignore.
-    pub(crate) async fn check_failure_hooks(&self, has_hook: bool) -> Result<()> {
-        if !has_hook || self.interceptor().is_some() || self.has_failure_hooks().load(Ordering::Relaxed) {
-            return Ok(());
+    /// Fails if a request has an option that a node of release 0.4 could silently ignore.
+    pub(crate) async fn check_option(&self, option: Option<&'static str>) -> Result<()> {
+        match option {
+            // Boxed, so that the futures of other calls stay small.
+            Some(field) if !Box::pin(self.has_level_6()).await? => Err(unsupported_option(field)),
+            _ => Ok(()),
         }
-        // Boxed, so that the futures of other calls stay small.
-        if Box::pin(self.feature_level()).await? < LEVEL_6 {
-            return Err(failure_hooks_unsupported());
+    }
+
+    /// Fails if a node of release 0.4 could silently ignore the fields of a request that select `features`.
+    pub(crate) async fn require_level_6(&self, features: &str) -> Result<()> {
+        (self.has_level_6().await?.then_some(())).ok_or_else(|| needs_level_6(features))
+    }
+
+    async fn has_level_6(&self) -> Result<bool> {
+        if self.interceptor().is_some() || self.is_at_level_6().load(Ordering::Relaxed) {
+            return Ok(true);
         }
-        self.has_failure_hooks().store(true, Ordering::Relaxed);
-        Ok(())
+        let has_level = self.feature_level().await? >= LEVEL_6;
+        self.is_at_level_6().fetch_or(has_level, Ordering::Relaxed);
+        Ok(has_level)
     }
 
     pub(super) async fn feature_level(&self) -> Result<u32> {

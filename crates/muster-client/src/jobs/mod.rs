@@ -38,7 +38,7 @@ use crate::duration::after;
 use crate::error::{Attempt, Error, Result, final_error, local};
 use crate::history::JobSearch;
 use crate::jobs::definition::{Job, RawJob, decode_output};
-use crate::jobs::hooks::{failure_hooks_unsupported, has_failure_hook};
+use crate::jobs::hooks::{level_6_option, unsupported_option};
 use crate::jobs::id::JobId;
 use crate::jobs::options::Enqueue;
 use crate::jobs::stale_reads::{Consistency, WithFreshness};
@@ -210,7 +210,7 @@ impl Client {
     }
 
     async fn submit(&self, id: JobId, mut spec: v1::JobSpec, deadline: Instant) -> Result<Enqueued> {
-        self.check_failure_hooks(spec.on_failure.is_some()).await?;
+        self.check_option(level_6_option([&spec])).await?;
         let sending = spans::send([&mut spec]);
         let entry = self.entry(id, spec)?;
         let result = match self.interceptor() {
@@ -260,8 +260,8 @@ impl Client {
             owners.push(self.tenant_client(&spec)?);
             specs.push((id, spec));
         }
-        let has_hook = has_failure_hook(specs.iter().map(|(_, spec)| spec));
-        self.check_failure_hooks(has_hook).await?;
+        let option = level_6_option(specs.iter().map(|(_, spec)| spec));
+        self.check_option(option).await?;
         let sending = spans::send(specs.iter_mut().map(|(_, spec)| spec));
         let entries = specs
             .into_iter()
@@ -282,12 +282,13 @@ impl Client {
     pub async fn enqueue_many_raw(&self, jobs: impl IntoIterator<Item = (RawJob, Enqueue)>) -> Vec<Result<Enqueued>> {
         let mut entries = Vec::new();
         let mut specs: Vec<_> = jobs.into_iter().map(|(job, options)| options.raw(job)).collect();
-        let has_hook = has_failure_hook(specs.iter().flatten().map(|(_, spec)| spec));
-        if let Err(error) = self.check_failure_hooks(has_hook).await {
+        let option = level_6_option(specs.iter().flatten().map(|(_, spec)| spec));
+        if let Err(error) = self.check_option(option).await {
             let rejection = || {
-                error.reason().map_or_else(failure_hooks_unsupported, |reason| {
-                    Error::NotDone(Box::new(reason.clone()))
-                })
+                error.reason().map_or_else(
+                    || unsupported_option(option.unwrap_or_default()),
+                    |reason| Error::NotDone(Box::new(reason.clone())),
+                )
             };
             for spec in &mut specs {
                 if spec.as_ref().is_ok_and(|(_, spec)| spec.on_failure.is_some()) {
@@ -320,7 +321,7 @@ impl Client {
     pub async fn enqueue_all(&self, jobs: impl IntoIterator<Item = (RawJob, Enqueue)>) -> Result<Vec<Enqueued>> {
         let jobs = jobs.into_iter().map(|(job, options)| options.raw(job));
         let (ids, mut specs): (Vec<_>, Vec<_>) = jobs.collect::<Result<Vec<_>>>()?.into_iter().unzip();
-        self.check_failure_hooks(has_failure_hook(&specs)).await?;
+        self.check_option(level_6_option(&specs)).await?;
         let sending = spans::send(&mut specs);
         for spec in &mut specs {
             self.codec().seal_job(self.tenant(), spec)?;

@@ -84,6 +84,7 @@ pub struct Enqueue {
     on_cancel: Option<Box<Hook>>,
     on_failure: Option<Box<Hook>>,
     heartbeat_timeout: Option<Duration>,
+    fail_on_timeout: Option<bool>,
     job_deadline: Option<Duration>,
     batch: Option<JobId>,
     wait_for: Option<Box<WaitFor>>,
@@ -202,6 +203,13 @@ impl Enqueue {
     /// default, only the worker's session is monitored.
     pub fn heartbeat_timeout(mut self, timeout: Duration) -> Self {
         self.heartbeat_timeout = Some(timeout);
+        self
+    }
+
+    /// If true, the job becomes dead when an attempt times out, instead of being retried. Defaults to the value of the
+    /// job's kind or queue, or else to false. True requires a cluster of release 0.5 or later.
+    pub fn fail_on_timeout(mut self, fails: bool) -> Self {
+        self.fail_on_timeout = Some(fails);
         self
     }
 
@@ -448,6 +456,7 @@ impl Enqueue {
             on_cancel: self.on_cancel.or(defaults.on_cancel),
             on_failure: self.on_failure.or(defaults.on_failure),
             heartbeat_timeout: self.heartbeat_timeout.or(defaults.heartbeat_timeout),
+            fail_on_timeout: self.fail_on_timeout.or(defaults.fail_on_timeout),
             job_deadline: self.job_deadline.or(defaults.job_deadline),
             batch: self.batch.or(defaults.batch),
             wait_for: self.wait_for.or(defaults.wait_for),
@@ -520,6 +529,7 @@ impl Enqueue {
             // Tags are sent in the metadata, which older clusters also support.
             tags: Vec::new(),
             heartbeat_timeout: optional("heartbeat_timeout", self.heartbeat_timeout)?,
+            fail_on_timeout: self.fail_on_timeout,
             deadline: optional("job_deadline", self.job_deadline)?,
             batch: id_text(self.batch),
             wait_for: self

@@ -72,8 +72,10 @@ pub enum JobOption {
     PreferredLabels,
     UniqueUntil,
     OnConflict,
-    /// See [`Client::retain_queue_steps`].
+    /// See [`crate::ExtendedDefaults`].
     RetainSteps,
+    /// See [`crate::ExtendedDefaults`].
+    FailOnTimeout,
 }
 
 impl JobOption {
@@ -94,16 +96,17 @@ impl JobOption {
             Self::UniqueUntil => "unique_until",
             Self::OnConflict => "on_conflict",
             Self::RetainSteps => "retain_steps",
+            Self::FailOnTimeout => "fail_on_timeout",
         }
     }
 }
 
-fn names(options: &[JobOption]) -> Vec<String> {
+pub(crate) fn names(options: &[JobOption]) -> Vec<String> {
     options.iter().map(|option| option.as_str().to_owned()).collect()
 }
 
 impl JobDefaults {
-    fn to_proto(&self) -> Result<v1::JobDefaults> {
+    pub(super) fn to_proto(&self) -> Result<v1::JobDefaults> {
         let labels = |labels: &BTreeMap<String, String>| labels.clone().into_iter().collect();
         let until = self.unique_until.map(UniqueUntil::to_proto).transpose()?;
         let (unique_until, unique_hold_for) = until.unwrap_or_default();
@@ -123,6 +126,7 @@ impl JobDefaults {
             unique_hold_for,
             on_conflict: self.on_conflict.map(OnConflict::to_proto).unwrap_or_default().into(),
             retain_steps: false,
+            fail_on_timeout: None,
         })
     }
 

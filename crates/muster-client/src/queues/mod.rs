@@ -1,7 +1,7 @@
 //! Listing, pausing and weighting queues.
 
 pub(crate) mod defaults;
-mod retained_steps;
+pub(crate) mod extended_defaults;
 
 use std::time::Duration;
 

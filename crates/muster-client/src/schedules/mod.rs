@@ -15,7 +15,7 @@ use crate::duration::{duration_to_proto, optional};
 use crate::error::Result;
 use crate::jobs::Enqueued;
 use crate::jobs::definition::{Job, RawJob};
-use crate::jobs::hooks::has_failure_hook;
+use crate::jobs::hooks::level_6_option;
 use crate::jobs::options::Enqueue;
 use crate::schedules::views::{PreviewedInstant, ScheduleChange, ScheduleInfo};
 
@@ -196,7 +196,7 @@ impl Client {
     /// Converts a schedule to the wire format, encrypting the payload if the client has a keyring. The schedule's name
     /// stands in for the job ID, so that equal payloads of one schedule have equal digests.
     async fn sealed(&self, mut schedule: Schedule) -> Result<v1::Schedule> {
-        self.check_failure_hooks(has_failure_hook(&schedule.spec.job)).await?;
+        self.check_option(level_6_option(&schedule.spec.job)).await?;
         if let Some(job) = &mut schedule.spec.job {
             job.id.clone_from(&schedule.spec.name);
             self.codec().seal_job(self.tenant(), job)?;

@@ -1,6 +1,8 @@
 //! Creating, configuring and listing tenants.
 
 pub(crate) mod lifecycle;
+pub(crate) mod patterns;
+mod shared_limits;
 
 use std::time::Duration;
 
@@ -273,6 +275,15 @@ impl Client {
         };
         let response = self.change(rpc!(TenantServiceClient::create_tenant), message).await?;
         Ok(response.tenant.unwrap_or_default().into())
+    }
+
+    /// Creates a tenant unless it exists, and returns whether it did. The tenant gets the default settings, or those of
+    /// the template if the client has a provisioning key.
+    pub async fn ensure_tenant(&self, name: &str) -> Result<bool> {
+        match self.create_tenant(NewTenant::new(name)).await {
+            Err(error) if error.reason().is_some_and(|reason| reason.reason == "TENANT_EXISTS") => Ok(false),
+            created => created.map(|_| true),
+        }
     }
 
     /// Changes a tenant's settings.

@@ -12,7 +12,7 @@ use crate::connection::rpc::rpc;
 use crate::encryption::codec::Codec;
 use crate::error::{Error, Reason, Result};
 use crate::jobs::definition::Job;
-use crate::jobs::hooks::failure_hooks_unsupported;
+use crate::jobs::hooks::{level_6_option, unsupported_option};
 use crate::jobs::new_job::NewJob;
 use crate::jobs::options::Enqueue;
 
@@ -88,7 +88,7 @@ impl Context {
     /// own ID or idempotency key.
     pub fn enqueue_on_success_with(&self, job: NewJob) -> Result<(), JobError> {
         let unsupported = |error: Error| JobError::retry(error.to_string()).with_class("ChildRefused");
-        self.check_failure_hook(&job.spec).map_err(unsupported)?;
+        self.check_options(&job.spec).map_err(unsupported)?;
         self.children()
             .lock()
             .add(self.steps().codec(), self.tenant(), job)
@@ -109,7 +109,7 @@ impl Context {
         if jobs.is_empty() {
             return Ok(());
         }
-        jobs.iter().try_for_each(|job| self.check_failure_hook(job))?;
+        jobs.iter().try_for_each(|job| self.check_options(job))?;
         let sending = crate::spans::send(&mut jobs);
         for job in &mut jobs {
             client.codec().seal_job(self.tenant(), job)?;
@@ -131,11 +131,11 @@ impl Context {
     }
 
     /// Fails if the job has an `on_failure` job that the cluster would ignore.
-    pub(super) fn check_failure_hook(&self, job: &v1::JobSpec) -> Result<()> {
-        if job.on_failure.is_some() && !self.has_level_6() {
-            return Err(failure_hooks_unsupported());
+    pub(super) fn check_options(&self, job: &v1::JobSpec) -> Result<()> {
+        match level_6_option([job]) {
+            Some(field) if !self.has_level_6() => Err(unsupported_option(field)),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     /// Converts a propagated rejection of [`Self::extend_batch`] into a snooze.

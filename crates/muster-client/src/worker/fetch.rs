@@ -18,7 +18,7 @@ use crate::connection::rpc::rpc;
 use crate::duration::{after, optional};
 use crate::error::Result;
 use crate::events::ReceivedEvent;
-use crate::jobs::hooks::has_failure_hook;
+use crate::jobs::hooks::level_6_option;
 use crate::jobs::new_job::NewJob;
 use crate::jobs::states::JobState;
 use crate::workflows::ParentResult;
@@ -191,7 +191,7 @@ impl Client {
             all.add(self.codec(), &job.tenant, child)?;
         }
         let client = self.with_tenant(&job.tenant)?;
-        client.check_failure_hooks(has_failure_hook(&all.jobs)).await?;
+        client.check_option(level_6_option(&all.jobs)).await?;
         let done = v1::Succeeded {
             result: result.into(),
             result_json: None,

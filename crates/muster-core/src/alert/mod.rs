@@ -101,6 +101,11 @@ impl AlertCommand {
         }
     }
 
+    /// Returns whether the command sets a rule that monitors several tenants.
+    pub fn has_tenant_pattern(&self) -> bool {
+        matches!(&self.action, AlertAction::Set(rule) if !rule.tenants.is_empty())
+    }
+
     /// Returns the specifications of the jobs and events in the command.
     pub(crate) fn specs(&self) -> Vec<&JobSpec> {
         match &self.action {
@@ -174,6 +179,7 @@ impl AlertRow {
                 && earlier.queue == rule.queue
                 && earlier.kind == rule.kind
                 && earlier.schedule == rule.schedule
+                && earlier.tenants == rule.tenants
         };
         self.firing
             .iter()
@@ -205,6 +211,9 @@ impl Core {
         self.needs(Feature::Alerts)?;
         if command.extended_field().is_some() {
             self.needs(Feature::ExtendedAlertRules)?;
+        }
+        if command.has_tenant_pattern() {
+            self.needs(Feature::TenantPatterns)?;
         }
         let key = (self.owner(&command.tenant)?, command.rule.clone());
         let row = match (command.action, self.alerts.get(&key).cloned()) {

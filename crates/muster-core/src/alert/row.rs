@@ -79,6 +79,8 @@ pub struct AlertRule {
     pub notify: Vec<AlertDestination>,
     /// How long the condition must hold without interruption before an alert fires, or 0 to fire immediately.
     pub min_duration: Millis,
+    /// A pattern for the tenants whose jobs the rule monitors together, or empty for the tenant that owns the rule.
+    pub tenants: Name,
 }
 
 /// An alert that is firing.

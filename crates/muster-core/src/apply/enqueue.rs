@@ -284,12 +284,13 @@ impl Core {
         }
         let (owner, tenant) = (tenant, &self.tenants[tenant].row.name);
         let check = |level: LimitLevel, tenant: &str, name: &str, field: &str, cost: u32| {
-            let rule = self
-                .dispatch
-                .rule_set()
+            let rules = self.dispatch.rule_set();
+            let own = rules
                 .of(level, tenant, name)
                 .find(|rule| self.rule_applies_to(rule, owner));
-            match rule.and_then(|rule| rule.rate) {
+            let shared = rules.shared_of(level, tenant, name).filter(|_| !self.is_exempt(owner));
+            let rates = own.into_iter().chain(shared).filter_map(|rule| rule.rate);
+            match rates.min_by_key(|rate| rate.burst) {
                 Some(rate) if cost > rate.burst => {
                     let allowed = worded!(
                         self,

@@ -1,6 +1,8 @@
 //! Attempts that end without a result, because the worker returns the job or the handler postpones it. They do not
 //! count as attempts, so only a delay prevents the job from looping continuously.
 
+use super::report::Throttle;
+use crate::tenants::limit::LimitLevel;
 use bytes::Bytes;
 
 use super::session::waiting;
@@ -63,7 +65,8 @@ impl Core {
 
     /// Handles a worker's report that a downstream service is throttling: temporarily stops all jobs with the limit key
     /// `key` from starting, and requeues the job. If the job does not have the key, only the job is delayed.
-    pub(super) fn throttled(&mut self, number: JobRef, key: &Name, retry_after: Millis, why: JobError) -> JobState {
+    pub(super) fn throttled(&mut self, number: JobRef, throttle: &Throttle, why: JobError) -> JobState {
+        let (key, retry_after) = (&throttle.key, throttle.retry_after);
         let legacy_rules = !self.has(Feature::HandBackBackoff);
         let wait = if legacy_rules {
             retry_after.max(1)
@@ -76,7 +79,11 @@ impl Core {
         let lane = &self.dispatch.lanes()[self.jobs[number].lane];
         let at = lane.limits.keys.iter().position(|own| own.key == *key);
         let gate = at.map(|at| lane.key_gates[at]);
-        if let Some(gate) = gate {
+        let shared = lane.shared.iter().map(|limit| limit.limiter).filter(|limiter| {
+            let limited = &self.dispatch.gates()[*limiter].key;
+            throttle.shared && limited.level == LimitLevel::Key && limited.name == *key
+        });
+        for gate in gate.into_iter().chain(shared).collect::<Vec<_>>() {
             self.throttle(gate, now.saturating_add(wait));
         }
         let wait = if gate.is_some() { 0 } else { wait };

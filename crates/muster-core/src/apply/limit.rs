@@ -2,13 +2,18 @@
 
 use super::out_of_range;
 use crate::core::Core;
+use crate::dispatch::GateKey;
+use crate::level::Feature;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::Name;
 use crate::protocol::reply::{Refusal, Reply};
-use crate::tenants::limit::{LIMIT_RULES_MAX, LimitRule, LimitSelector};
+use crate::tenants::limit::{LIMIT_RULES_MAX, LimitLevel, LimitRule, LimitSelector};
 
 impl Core {
     pub(super) fn set_limit(&mut self, rule: LimitRule) -> Result<Reply, Refusal> {
+        if rule.selector.shared {
+            self.needs(Feature::SharedLimits)?;
+        }
         rule.check()?;
         let tenants = &rule.selector.tenants;
         if !tenants.ends_with('*') {
@@ -36,9 +41,15 @@ impl Core {
         Reply::Done
     }
 
-    pub(super) fn open_key(&mut self, tenant: Name, name: Name) -> Result<Reply, Refusal> {
+    pub(super) fn open_key(&mut self, tenant: Name, name: Name, shared: bool) -> Result<Reply, Refusal> {
         let tenant = self.tenant_number(&tenant)?;
-        self.open_key_gate(tenant, name);
+        let rules = self.dispatch.rule_set().all_shared_of(LimitLevel::Key, &name);
+        let limiter = |rule: &LimitRule| GateKey::shared(LimitLevel::Key, rule.selector.tenants.clone(), name.clone());
+        let mut keys: Vec<GateKey> = rules.filter(|_| shared).map(limiter).collect();
+        keys.push(GateKey::own(LimitLevel::Key, tenant, name));
+        for key in &keys {
+            self.open_key_gate(key);
+        }
         Ok(Reply::Done)
     }
 }

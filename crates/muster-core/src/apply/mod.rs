@@ -155,7 +155,7 @@ impl Core {
             Command::Tick => Ok(self.tick()),
             Command::SetLimit(rule) => self.set_limit(*rule),
             Command::DeleteLimit(selector) => Ok(self.delete_limit(selector)),
-            Command::OpenKey { tenant, key } => self.open_key(tenant, key),
+            Command::OpenKey { tenant, key, shared } => self.open_key(tenant, key, shared),
             Command::ReleaseOrder { tenant, queue, key } => self.release_order(tenant, queue, key),
             Command::Once {
                 request,
@@ -198,6 +198,8 @@ impl Core {
             Command::Sqs(command) => self.sqs_command(*command),
             Command::SqsHandles(command) => self.handle_requests(*command),
             Command::WriteRecord(spec) => self.write_record(spec),
+            Command::Pattern(command) => self.pattern_command(&command),
+            Command::StoreRecords(command) => self.store_records(command),
         };
         reply.unwrap_or_else(Reply::Refused)
     }

@@ -10,12 +10,13 @@ use crate::core::Core;
 use crate::jobs::backoff;
 use crate::jobs::finish::LastReport;
 use crate::jobs::job::{JobError, JobState};
+use crate::jobs::live::Job;
 use crate::jobs::prefetch::PREFETCH_GROUP;
 use crate::level::Feature;
 use crate::notes::Success;
 use crate::protocol::command::{AttemptOutcome, AttemptReport};
 use crate::protocol::hash;
-use crate::protocol::ids::{LeaseId, LogIndex, Millis, Name, NodeId, SessionId};
+use crate::protocol::ids::{LeaseId, LogIndex, Millis, Name, NodeId, SessionId, Timestamp};
 use crate::protocol::reply::{Refusal, Reply, ReportReply};
 use crate::step::{Activity, Continuation, StepId};
 
@@ -33,7 +34,7 @@ pub(crate) enum Ending {
     },
     Preempted,
     Snoozed(Millis, JobError),
-    Throttled(Name, Millis, JobError),
+    Throttled(Throttle, JobError),
     /// The worker reported that the handler stopped because of a cancellation.
     Cancelled,
     Crashed(Crash),
@@ -49,6 +50,13 @@ pub(crate) enum Ending {
     },
     /// An SQS consumer did not delete the message within its visibility timeout.
     VisibilityExpired,
+}
+
+/// The fields of [`AttemptOutcome::Throttled`] that determine which jobs wait, and for how long.
+pub(crate) struct Throttle {
+    pub(super) key: Name,
+    pub(super) retry_after: Millis,
+    pub(super) shared: bool,
 }
 
 /// The cause of an attempt that counts as a crash.
@@ -74,7 +82,7 @@ impl Ending {
         const BYTES_MAX: usize = 128;
         if let Self::Failed { error, .. }
         | Self::Snoozed(_, error)
-        | Self::Throttled(_, _, error)
+        | Self::Throttled(_, error)
         | Self::Crashed(Crash::ProcessLost(error)) = self
             && error.message.len() + error.details.len() > BYTES_MAX
         {
@@ -96,7 +104,7 @@ impl Ending {
             Self::Preempted if reported => (AttemptEnd::HandedBack, JobError::default()),
             Self::Preempted => (AttemptEnd::WorkerLeft, JobError::default()),
             Self::Snoozed(_, why) => (AttemptEnd::Snoozed, why.clone()),
-            Self::Throttled(_, _, why) => (AttemptEnd::Throttled, why.clone()),
+            Self::Throttled(_, why) => (AttemptEnd::Throttled, why.clone()),
             Self::Cancelled if cancel_asked => (AttemptEnd::Cancelled, JobError::default()),
             Self::Cancelled => (AttemptEnd::Failed, unrequested_cancel_error()),
             Self::Crashed(Crash::WorkerLost { .. } | Crash::HeartbeatMissed) => {
@@ -145,6 +153,14 @@ fn visibility_error() -> JobError {
         class: "visibility_timeout".into(),
         message: "the message was not deleted within its visibility timeout".into(),
         details: "".into(),
+    }
+}
+
+impl Job {
+    /// Returns whether the latest attempt is in the second half of its timeout, and at most 2.5 seconds remain.
+    fn is_about_to_time_out(&self, now: Timestamp) -> bool {
+        let timeout = self.spec.options.attempt_timeout;
+        timeout != 0 && now.saturating_sub(self.started_at) >= timeout - (timeout / 2).min(2_500)
     }
 }
 
@@ -240,7 +256,19 @@ impl Core {
             }
             AttemptOutcome::Preempted => Ending::Preempted,
             AttemptOutcome::Snoozed { delay, why } => Ending::Snoozed(delay, why),
-            AttemptOutcome::Throttled { key, retry_after, why } => Ending::Throttled(key, retry_after, why),
+            AttemptOutcome::Throttled {
+                key,
+                retry_after,
+                why,
+                shared,
+            } => Ending::Throttled(
+                Throttle {
+                    key,
+                    retry_after,
+                    shared,
+                },
+                why,
+            ),
             AttemptOutcome::Cancelled => Ending::Cancelled,
             AttemptOutcome::Crashed { error } => Ending::Crashed(Crash::ProcessLost(error)),
             AttemptOutcome::Suspended { steps, count, activity } => {
@@ -276,6 +304,11 @@ impl Core {
             && is_starved
         {
             ending = Ending::Snoozed(0, error.clone());
+        }
+        if let Ending::Failed { retryable, .. } = &mut ending
+            && reported.is_none()
+        {
+            *retryable &= !self.jobs[number].spec.options.fail_on_timeout;
         }
         let tenant = self.tenant_of_job(number);
         let learn = matches!(
@@ -353,7 +386,7 @@ impl Core {
             Ending::Preempted => self.preempted(number),
             Ending::VisibilityExpired => self.return_message(number),
             Ending::Snoozed(delay, why) => self.snoozed(number, delay, why),
-            Ending::Throttled(key, retry_after, why) => self.throttled(number, &key, retry_after, why),
+            Ending::Throttled(throttle, why) => self.throttled(number, &throttle, why),
         }
     }
 
@@ -388,7 +421,9 @@ impl Core {
         let job = &mut self.jobs[number];
         job.crashes = job.crashes.saturating_add(1);
         let crashes = job.crashes;
-        let exhausted = crashes >= job.spec.options.max_crashes;
+        // A worker reports a handler that blocks its process as crashed, shortly before the attempt would time out.
+        let is_timeout = matches!(crash, Crash::ProcessLost(_)) && job.is_about_to_time_out(self.meta.now);
+        let exhausted = crashes >= job.spec.options.max_crashes || (is_timeout && job.spec.options.fail_on_timeout);
         let lane = job.lane;
         // The first crash may be the machine's fault, so only later ones delay the job.
         let wait = if crashes == 1 { 0 } else { self.backoff(number, crashes) };

@@ -24,6 +24,7 @@ impl Core {
         let tenant = self.tenant_id(&call.tenant);
         let mut call = call;
         self.entry.caller = Some(call.caller.clone());
+        self.entry.affected.clear();
         let reply = self.command(command);
         self.entry.caller = None;
         let outcome = match &reply {
@@ -37,6 +38,11 @@ impl Core {
             _ => AuditOutcome::Done,
         };
         if !self.entry.repeat && !self.audit.row.knows(fingerprint) {
+            for affected in std::mem::take(&mut self.entry.affected) {
+                let tenant = self.tenant_name(affected).cloned().unwrap_or_default();
+                let call = AuditedCall { tenant, ..call.clone() };
+                self.record(call, Some(affected), outcome.clone(), 1, fingerprint);
+            }
             self.record(call, tenant, outcome, 1, fingerprint);
         }
         reply

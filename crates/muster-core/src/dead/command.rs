@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::row::{NewPayload, Seen, Skipped};
 use crate::protocol::command::Command;
-use crate::protocol::ids::{JobId, Name};
+use crate::protocol::ids::{JobId, Name, TenantId};
 use crate::protocol::query::JobFilter;
 use crate::tenants::limit::RateLimit;
 
@@ -35,7 +35,7 @@ pub enum DeadCommand {
 pub struct Redrive {
     /// Id of the redrive.
     pub id: RedriveId,
-    /// The tenant that owns the jobs.
+    /// The tenant that owns the jobs, or the pattern from which `tenants` was derived.
     pub tenant: Name,
     /// The filter that selects the jobs to redrive, from among the jobs that finished before the redrive started.
     pub jobs: JobFilter,
@@ -51,6 +51,9 @@ pub struct Redrive {
     pub include_older: bool,
     /// Whether to redrive the jobs whose `on_failure` job may have undone their steps.
     pub keep_steps: bool,
+    /// For a redrive by tenant pattern, the tenants that have matching jobs. Requires
+    /// [`crate::Feature::TenantPatterns`].
+    pub tenants: Option<Vec<TenantId>>,
 }
 
 impl Redrive {
@@ -82,19 +85,19 @@ pub struct RedriveStep {
     pub waits: Name,
     /// The reasons why the jobs counted in `left` could not be redriven.
     pub skipped: Vec<Skipped>,
+    /// For a redrive by tenant pattern, the tenant whose jobs were processed.
+    pub tenant: Option<TenantId>,
 }
 
 impl DeadCommand {
-    /// Returns the size of the replacement payload or merge patch in the command.
+    /// Returns the size of the replacement payload or merge patch and of the list of tenants in the command.
     pub(crate) fn payload_bytes(&self) -> usize {
-        let payload = match self {
-            Self::Redrive(redrive) => redrive.payload.as_ref(),
-            Self::StopRedrive { .. } | Self::Advance(_) => None,
-        };
-        payload.map_or(0, |payload| match payload {
+        let Self::Redrive(redrive) = self else { return 0 };
+        let payload = redrive.payload.as_ref().map_or(0, |payload| match payload {
             NewPayload::Whole(payload) => payload.data.len(),
             NewPayload::Merged(changes) => changes.len(),
-        })
+        });
+        payload + size_of_val(redrive.tenants.as_deref().unwrap_or_default())
     }
 }
 

@@ -10,6 +10,7 @@ use crate::level::Feature;
 use crate::protocol::hash::{Effect, digest};
 use crate::protocol::ids::{JobId, Name, TenantId};
 use crate::protocol::reply::{Refusal, Reply};
+use crate::stats::ALL_TENANTS;
 use crate::storage::stored_text::worded;
 use crate::tenants::gcra;
 
@@ -46,8 +47,12 @@ impl Core {
     }
 
     fn begin_redrive(&mut self, what: Box<Redrive>) -> Result<(), Refusal> {
-        let number = self.tenant_number(&what.tenant)?;
-        let tenant = self.tenants[number].row.id;
+        let tenant = if what.tenants.is_some() {
+            self.needs(Feature::TenantPatterns)?;
+            ALL_TENANTS
+        } else {
+            self.owner(&what.tenant)?
+        };
         if let Some(known) = self.dead.redrives.get(&what.id) {
             // The id is already in use: either the command is a retry, or its id was not chosen at random.
             return if known.what == what {
@@ -93,23 +98,30 @@ impl Core {
             self.dead.redrives.remove(&oldest);
         }
         self.effects.note(Effect::Redriven, what.id, digest(&what));
+        // The cursor moves through the history from newest to oldest, so this position covers every job that has
+        // finished so far.
+        let seen = Seen {
+            ended_index: self.entry.index,
+            sequence: u64::MAX,
+        };
+        let exists = |id: &TenantId| self.tenant_by_id(*id).is_some_and(|tenant| tenant.row.purged_at == 0);
+        let tenants = what.tenants.iter().flatten().copied();
+        let remaining: Vec<_> = tenants.filter(exists).map(|id| (id, seen)).collect();
+        self.entry.affected = remaining.iter().map(|(tenant, _)| *tenant).collect();
+        let is_empty = tenant == ALL_TENANTS && remaining.is_empty();
         self.dead.redrives.insert(RedriveRow {
             what,
             tenant,
             begun_at: self.meta.now,
-            // The cursor moves through the history from newest to oldest, so this position covers every job that has
-            // finished so far.
-            seen: Seen {
-                ended_index: self.entry.index,
-                sequence: u64::MAX,
-            },
+            seen,
             revived: 0,
             left: 0,
             arrival: 0,
             waits: "".into(),
-            ended_at: 0,
+            ended_at: if is_empty { self.meta.now.max(1) } else { 0 },
             stopped: false,
             skipped: Vec::new(),
+            remaining,
         });
         Ok(())
     }
@@ -130,7 +142,8 @@ impl Core {
     pub(crate) fn stop_redrive(&mut self, tenant: &Name, id: RedriveId) -> Result<(), Refusal> {
         let number = self.tenant_number(tenant)?;
         let owner = self.tenants[number].row.id;
-        let known = self.dead.redrives.get(&id).filter(|row| row.tenant == owner);
+        // The API checks that the caller may stop a redrive by tenant pattern.
+        let known = (self.dead.redrives.get(&id)).filter(|row| row.tenant == owner || row.tenant == ALL_TENANTS);
         let Some(row) = known else {
             return Err(out_of_range(
                 "redrive",
@@ -141,13 +154,16 @@ impl Core {
         if row.ended_at != 0 {
             return Ok(());
         }
+        self.entry.affected = row.remaining.iter().map(|(tenant, _)| *tenant).collect();
         self.effects.note(Effect::Redriven, id, 0);
         let now = self.meta.now;
         self.change_redrive(id, |row| (row.ended_at, row.stopped) = (now.max(1), true))
     }
 
     fn advance(&mut self, advance: &RedriveStep) -> Result<(), Refusal> {
-        let current = |row: &RedriveRow| row.ended_at == 0 && row.seen == advance.from;
+        let current = |row: &RedriveRow| {
+            row.ended_at == 0 && row.position() == (advance.tenant.unwrap_or(row.tenant), advance.from)
+        };
         if !self.dead.redrives.get(&advance.id).is_some_and(current) {
             return Err(out_of_range(
                 "from",
@@ -166,11 +182,26 @@ impl Core {
                 skipped.clone().add_to(&mut row.skipped);
             }
             row.waits.clone_from(&advance.waits);
-            match advance.to {
-                Some(seen) => row.seen = seen,
-                None => row.ended_at = now.max(1),
+            row.move_cursor(advance.to, now);
+            if row.what.limit != 0 && row.revived >= row.what.limit && row.what.tenants.is_some() {
+                row.ended_at = now.max(1);
             }
         })
+    }
+
+    /// Removes the redrives of a purged tenant, and removes the tenant from those by tenant pattern.
+    pub(crate) fn forget_redrives_of(&mut self, tenant: TenantId) {
+        self.dead.redrives.remove_owned_by(tenant);
+        let includes = |row: &&RedriveRow| row.remaining.iter().any(|(other, _)| *other == tenant);
+        let now = self.meta.now;
+        for id in self
+            .redrives()
+            .filter(includes)
+            .map(|row| row.what.id)
+            .collect::<Vec<_>>()
+        {
+            self.dead.redrives.change(&id, |row| row.finish_tenant(tenant, now));
+        }
     }
 
     /// Checks that the bulk redrive `by` may redrive this job. The redrive must be in progress, and a batch retry skips
@@ -179,7 +210,7 @@ impl Core {
         if by == 0 {
             return Ok(());
         }
-        let in_progress = |row: &&RedriveRow| row.tenant == tenant && row.ended_at == 0;
+        let in_progress = |row: &&RedriveRow| row.position().0 == tenant && row.ended_at == 0;
         let Some(row) = self.dead.redrives.get(&by).filter(in_progress) else {
             return Err(out_of_range(
                 "redrive",

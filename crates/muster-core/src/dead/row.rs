@@ -65,7 +65,7 @@ impl Skipped {
 pub struct RedriveRow {
     /// The parameters with which the redrive was started.
     pub what: Box<Redrive>,
-    /// The tenant that owns the redrive.
+    /// The tenant that owns the redrive, or [`crate::ALL_TENANTS`] for a redrive by tenant pattern.
     pub tenant: TenantId,
     /// When the redrive was started.
     pub begun_at: Timestamp,
@@ -88,9 +88,40 @@ pub struct RedriveRow {
     pub stopped: bool,
     /// The jobs that could not be redriven (counted in `left`), grouped by error reason.
     pub skipped: Vec<Skipped>,
+    /// The unfinished tenants of a redrive by tenant pattern, each with its cursor. The first one is processed next.
+    pub remaining: Vec<(TenantId, Seen)>,
 }
 
 impl RedriveRow {
+    /// Returns the tenant whose jobs are processed next, and the cursor in its history.
+    pub fn position(&self) -> (TenantId, Seen) {
+        self.remaining.first().copied().unwrap_or((self.tenant, self.seen))
+    }
+
+    /// Moves the cursor of the current tenant, and finishes the redrive if no tenant remains.
+    ///
+    /// Tenants take turns, so that neither a large nor a blocked one delays the others. A tenant keeps its turn while
+    /// its ordered jobs make progress, because the leader has to sort them again for each turn.
+    pub(super) fn move_cursor(&mut self, to: Option<Seen>, now: Timestamp) {
+        match (self.remaining.first_mut(), to) {
+            (None, Some(seen)) => self.seen = seen,
+            (Some((_, cursor)), Some(seen)) => {
+                *cursor = seen;
+                if seen.ended_index != 0 || !self.waits.is_empty() {
+                    self.remaining.rotate_left(1);
+                }
+            }
+            (_, None) => self.finish_tenant(self.position().0, now),
+        }
+    }
+
+    pub(super) fn finish_tenant(&mut self, tenant: TenantId, now: Timestamp) {
+        self.remaining.retain(|(other, _)| *other != tenant);
+        if self.remaining.is_empty() && self.ended_at == 0 {
+            self.ended_at = now.max(1);
+        }
+    }
+
     /// Returns how many jobs the redrive's rate limit and total job limit allow it to redrive at the replicated time
     /// `now`, up to `most`.
     pub fn allowance(&self, now: Timestamp, most: u32) -> u32 {

@@ -33,7 +33,7 @@ macro_rules! options {
             }
 
             /// Returns these defaults with the options in `clear` removed and the values in `set` applied.
-            pub(super) fn changed(mut self, clear: OptionSet, set: &Self) -> Self {
+            pub(crate) fn changed(mut self, clear: OptionSet, set: &Self) -> Self {
                 let none = Self::default();
                 $(
                     if set.$field != none.$field {
@@ -64,6 +64,7 @@ options! {
     HEARTBEAT_TIMEOUT heartbeat_timeout 11;
     DEADLINE deadline 12;
     RETAIN_STEPS retain_steps 13;
+    FAIL_ON_TIMEOUT fail_on_timeout 14;
 }
 
 impl OptionSet {
@@ -91,6 +92,7 @@ impl OptionSet {
             .with(Self::EXPIRES_IN, own.expires_in == built_in.expires_in)
             .with(Self::PRIORITY, spec.priority == Priority::default())
             .with(Self::SLOTS, own.slots == built_in.slots)
+            .with(Self::FAIL_ON_TIMEOUT, !own.fail_on_timeout)
             .with(
                 Self::UNIQUE_UNTIL,
                 unique.is_some_and(|own| own.until == Until::default()),
@@ -152,6 +154,8 @@ pub struct JobDefaults {
     pub deadline: Option<Millis>,
     /// Whether a succeeded job retains the results of its steps. It applies when the job finishes.
     pub retain_steps: Option<bool>,
+    /// Whether a job becomes dead when an attempt times out.
+    pub fail_on_timeout: Option<bool>,
 }
 
 impl JobDefaults {
@@ -188,6 +192,11 @@ impl JobDefaults {
             &mut options.expires_in,
         );
         put(is_open(OptionSet::SLOTS), self.slots.as_ref(), &mut options.slots);
+        put(
+            is_open(OptionSet::FAIL_ON_TIMEOUT),
+            self.fail_on_timeout.as_ref(),
+            &mut options.fail_on_timeout,
+        );
         options.required_labels = options.required_labels.or(self.required_labels.clone());
         options.preferred_labels = options.preferred_labels.or(self.preferred_labels.clone());
         // Most jobs share their options with other jobs, so replace the shared value only if it has changed.

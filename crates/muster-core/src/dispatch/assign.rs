@@ -32,11 +32,13 @@ impl Core {
     pub(crate) fn assign(&mut self) {
         self.release_deferred_jobs();
         self.mark_for_rollouts();
+        self.dispatch.gates.retry_stalled_limiters();
         // Every call serves each class once, even if an earlier fetch in this entry has reached the limit on bytes.
         let mut is_paused = false;
         loop {
             self.recheck_gathers();
-            if self.dispatch.pending.is_empty() || self.entry.granted >= GRANTS_MAX || is_paused {
+            let is_idle = self.dispatch.pending.is_empty() && !self.dispatch.gates.has_due_limiter();
+            if is_idle || self.entry.granted >= GRANTS_MAX || is_paused {
                 return;
             }
             let mut hot = std::mem::take(&mut self.dispatch.pending);
@@ -50,6 +52,10 @@ impl Core {
                 self.dispatch.classes[class].pending = false;
                 // The class can still have work only if the entry has reached one of its limits.
                 self.mark_pending(class);
+            }
+            // This makes parked lanes ready. During a round, the result would depend on which classes were pending.
+            if self.dispatch.gates.has_due_limiter() && self.entry.granted < GRANTS_MAX {
+                self.serve_shared_limiter();
             }
             is_paused = self.has_leased_enough_bytes();
         }
@@ -85,7 +91,7 @@ impl Core {
                 let Some(lane) = self.next_lane(class, tenant, free) else {
                     return false;
                 };
-                if self.park_if_blocked(lane) {
+                if self.park_if_blocked(lane, Some(class)) {
                     continue;
                 }
                 let Some(job) = self.first_of(tenant, lane) else {
@@ -101,6 +107,10 @@ impl Core {
                 }
                 continue;
             };
+            // The tenants in the queues of shared limiters have had their turn already.
+            if self.dispatch.gates.has_due_limiter() {
+                return false;
+            }
             let needed = self.dispatch.lanes[lane].slots;
             if u64::from(needed) > self.dispatch.classes[class].most_free() {
                 if !self.begin_gather(class, tenant, needed) {
@@ -111,15 +121,21 @@ impl Core {
             let Some(chosen) = self.preferred_class(class, tenant, lane) else {
                 continue;
             };
-            let Some(job) = self.first_of(tenant, lane) else {
-                return false;
-            };
-            let Some((_, _, _, session)) = self.dispatch.classes[chosen].ready.first().copied() else {
-                return false;
-            };
-            self.start(job, session, chosen);
-            return true;
+            return self.start_first(chosen, tenant, lane);
         }
+    }
+
+    /// Leases a lane's first job to the session of a class that has the most free slots. Returns whether it did.
+    #[inline]
+    pub(super) fn start_first(&mut self, class: ClassRef, tenant: TenantRef, lane: LaneRef) -> bool {
+        let Some(job) = self.first_of(tenant, lane) else {
+            return false;
+        };
+        let Some((_, _, _, session)) = self.dispatch.classes[class].ready.first().copied() else {
+            return false;
+        };
+        self.start(job, session, class);
+        true
     }
 
     /// Returns the tenant and the lane (list of similar jobs) from which a class of workers takes its next job,
@@ -127,22 +143,23 @@ impl Core {
     ///
     /// The loop terminates because every lane that it examines either can start a job or is parked, which removes it
     /// from selection. A lane is parked once each time its gate (limiter) closes.
-    fn next_of(&mut self, class: ClassRef, slots: u64) -> Option<(TenantRef, LaneRef)> {
+    pub(super) fn next_of(&mut self, class: ClassRef, slots: u64) -> Option<(TenantRef, LaneRef)> {
         loop {
             if self.is_stopped_by_cluster_limit(class) {
                 return None;
             }
             let tenant = self.dispatch.classes[class].next_tenant(slots)?;
             let lane = self.next_lane(class, tenant, slots)?;
-            if !self.park_if_blocked(lane) {
+            if !self.park_if_blocked(lane, Some(class)) {
                 return Some((tenant, lane));
             }
         }
     }
 
     /// Returns whether a limit prevents the lane's next job from starting now. If so, parks the lane at that limit's
-    /// gate or closes the gate, so that no worker class selects the lane again.
-    fn park_if_blocked(&mut self, lane: LaneRef) -> bool {
+    /// gate or closes the gate, so that no worker class selects the lane again. `class` has selected the lane, unless a
+    /// shared limiter has.
+    pub(super) fn park_if_blocked(&mut self, lane: LaneRef, class: Option<ClassRef>) -> bool {
         if let Some(lane_state) = self.closed_gate(lane) {
             self.park(lane, lane_state);
             return true;
@@ -151,12 +168,12 @@ impl Core {
             return true;
         }
         let Some((gate, at)) = self.refusing_rate(lane) else {
-            return false;
+            return !self.dispatch.lanes[lane].shared.is_empty() && self.join_queue_if_scarce(lane, class);
         };
         let Some(job) = self.first_of(self.dispatch.lanes[lane].tenant, lane) else {
             return false;
         };
-        self.shut(gate, at, self.jobs[job].spec.id);
+        self.shut(gate, at, Some(self.jobs[job].spec.id));
         // Cluster and tenant limits need no parking: a closed tenant gate removes the tenant from all classes, and a
         // closed cluster gate stops assignment to every class that could select this lane.
         if !matches!(
@@ -256,6 +273,9 @@ impl Core {
                 until: 0,
             }));
         });
+        if !self.dispatch.lanes[lane_number].shared.is_empty() {
+            self.charge_shared_limits(lane_number);
+        }
         self.begin_lease(number);
         if self.jobs[number].spec.unique().is_some() {
             self.release_key_on_start(tenant, number);

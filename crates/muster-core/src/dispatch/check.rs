@@ -18,6 +18,7 @@ impl Core {
     pub(crate) fn check_dispatch(&self) -> Result<(), String> {
         self.check_lanes()?;
         self.check_gates()?;
+        self.check_shared_limits()?;
         self.check_wait_lists()?;
         self.check_sessions()?;
         self.check_classes()?;

@@ -93,6 +93,9 @@ impl Core {
     }
 
     pub(super) fn count(&mut self, lane: LaneRef, state: JobState, change: i64) {
+        if !self.dispatch.lanes[lane].shared.is_empty() {
+            self.count_shared(lane, state, change);
+        }
         let lane = &mut self.dispatch.lanes[lane];
         let (tenant, slots) = (lane.tenant, i64::from(lane.slots));
         let owner = &mut self.tenants[tenant];

@@ -2,6 +2,7 @@
 
 use smallvec::SmallVec;
 
+use super::gates::SharedLimit;
 use crate::cold::{ColdLane, ColdList};
 use crate::collections::fifo::{Fifo, FifoKey};
 use crate::collections::refs::{
@@ -57,6 +58,8 @@ pub(crate) struct Lane {
     pub(crate) options: Option<Shared<JobOptions>>,
     /// The limiters of the jobs' limit keys, in the same order as the keys.
     pub(crate) key_gates: Box<[GateRef]>,
+    /// The limits that the jobs share with those of other tenants.
+    pub(crate) shared: Box<[SharedLimit]>,
     /// The next lane in the same chain of the hash index that is used to look up lanes.
     pub(crate) next: Option<LaneRef>,
     /// The lane's index in its queue's list of lanes.
@@ -99,6 +102,7 @@ impl Lane {
             limits,
             options: None,
             key_gates: Box::default(),
+            shared: Box::default(),
             next: None,
             held: 0,
             jobs: 0,

@@ -172,7 +172,9 @@ impl Core {
         if Shortage::of_mark(canary).is_some() {
             self.dispatch.deferred.insert((tenant, number));
         }
-
+        if self.dispatch.rule_set.has_shared() {
+            self.link_shared_limits(number);
+        }
         self.dispatch.routes.get_mut(route).lanes += 1;
         number
     }
@@ -239,6 +241,9 @@ impl Core {
         }
         for gate in lane.key_gates {
             self.release_gate(gate);
+        }
+        for limit in lane.shared {
+            self.release_gate(limit.member);
         }
         self.release_queue(lane.queue);
     }

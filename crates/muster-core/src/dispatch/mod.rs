@@ -65,7 +65,7 @@ use self::route::Routes;
 
 pub(crate) use self::class::{Class, Ready, ReadyKey, TenantRank};
 pub(crate) use self::fleets::FleetId;
-pub(crate) use self::gates::{Gate, GateKey};
+pub(crate) use self::gates::{Gate, GateKey, Scope, SharedLimit};
 pub(crate) use self::lane::{COMMON, Lane, LaneState, Turn};
 pub(crate) use self::route::{Fit, RouteKey, fit};
 pub(crate) use self::rule_set::fits;
@@ -101,7 +101,7 @@ impl Dispatch {
     /// Returns whether jobs are still waiting to be assigned to free workers, which happens when a log entry reaches
     /// its limit of leases.
     pub(crate) fn has_work(&self) -> bool {
-        !self.pending.is_empty()
+        !self.pending.is_empty() || self.gates.has_unserved_limiter()
     }
 
     /// Returns the earliest time at which a limiter allows starts again, or at which an unused limiter can be removed.

@@ -101,8 +101,14 @@ impl<T> Patterns<T> {
 pub(crate) struct RuleSet {
     /// The limit rules of each level (cluster, tenant, queue, kind and key), indexed by tenant pattern and then by name
     /// pattern.
-    levels: [Patterns<Patterns<LimitRule>>; 5],
+    levels: [Patterns<Patterns<LimitRule>>; 10],
     len: usize,
+    shared_len: usize,
+}
+
+/// Returns the index of a level's rules. The shared rules follow the others.
+fn index(level: LimitLevel, shared: bool) -> usize {
+    level as usize + LimitLevel::ALL.len() * usize::from(shared)
 }
 
 impl RuleSet {
@@ -110,9 +116,13 @@ impl RuleSet {
         self.len
     }
 
+    pub(crate) fn has_shared(&self) -> bool {
+        self.shared_len > 0
+    }
+
     /// Returns the rule with exactly this selector.
     pub(crate) fn get(&self, selector: &LimitSelector) -> Option<&LimitRule> {
-        self.levels[selector.level as usize]
+        self.levels[index(selector.level, selector.shared)]
             .get(&selector.tenants)?
             .get(&selector.names)
     }
@@ -120,25 +130,28 @@ impl RuleSet {
     /// Inserts a rule, replacing any rule with the same selector.
     pub(crate) fn insert(&mut self, rule: LimitRule) {
         let selector = rule.selector.clone();
-        let level = &mut self.levels[selector.level as usize];
+        let level = &mut self.levels[index(selector.level, selector.shared)];
         if level.get(&selector.tenants).is_none() {
             level.insert(&selector.tenants, Patterns::default());
         }
         let Some(names) = level.get_mut(&selector.tenants) else {
             return;
         };
-        self.len += usize::from(names.get(&selector.names).is_none());
+        let is_new = names.get(&selector.names).is_none();
+        self.len += usize::from(is_new);
+        self.shared_len += usize::from(is_new && selector.shared);
         names.insert(&selector.names, rule);
     }
 
     pub(crate) fn remove(&mut self, selector: &LimitSelector) -> Option<LimitRule> {
-        let level = &mut self.levels[selector.level as usize];
+        let level = &mut self.levels[index(selector.level, selector.shared)];
         let names = level.get_mut(&selector.tenants)?;
         let removed = names.remove(&selector.names)?;
         if names.is_empty() {
             level.remove(&selector.tenants);
         }
         self.len -= 1;
+        self.shared_len -= usize::from(selector.shared);
         Some(removed)
     }
 
@@ -153,6 +166,35 @@ impl RuleSet {
         self.levels[level as usize]
             .of(tenant)
             .flat_map(move |names| names.of(name))
+    }
+
+    /// Returns the shared rules that apply to a tenant's queue, kind or limit key: for each matching tenant pattern, the
+    /// one with the most specific name pattern.
+    pub(crate) fn shared_of<'b>(
+        &'b self,
+        level: LimitLevel,
+        tenant: &'b str,
+        name: &'b str,
+    ) -> impl Iterator<Item = &'b LimitRule> {
+        let patterns = self.levels[index(level, true)].of(tenant);
+        patterns.filter_map(move |names| names.of(name).next())
+    }
+
+    /// Like [`Self::shared_of`], but for all tenant patterns.
+    pub(crate) fn all_shared_of<'b>(&'b self, level: LimitLevel, name: &'b str) -> impl Iterator<Item = &'b LimitRule> {
+        let patterns = self.levels[index(level, true)].values();
+        patterns.filter_map(move |names| names.of(name).next())
+    }
+
+    /// Returns the shared rules of exactly this tenant pattern that match a name, most specific first.
+    pub(crate) fn shared_by<'b>(
+        &'b self,
+        level: LimitLevel,
+        tenants: &Name,
+        name: &'b str,
+    ) -> impl Iterator<Item = &'b LimitRule> + use<'b> {
+        let names = self.levels[index(level, true)].get(tenants);
+        names.into_iter().flat_map(move |names| names.of(name))
     }
 
     /// Returns all rules, ordered by level and then with exact patterns before prefixes.

@@ -1,5 +1,6 @@
 //! Updates dispatch state when limit rules or the settings of a tenant, queue or kind change.
 
+use super::gates::{GateKey, Scope};
 use super::lane::LaneState;
 use super::rule_set::selector_matches;
 use crate::collections::refs::{GateRef, LaneRef, LineRef, Position, QueueRef, TenantRef};
@@ -32,6 +33,19 @@ impl Core {
         self.change_gate(gate, |gate| gate.paused = note);
         self.drop_gate_if_unused(gate);
         self.entry.recheck_shut_gates = true;
+    }
+
+    /// Pauses or resumes a tenant's queue or kind after a pause by pattern has changed.
+    pub(crate) fn refresh_pattern_pause(&mut self, level: LimitLevel, tenant: TenantRef, name: &Name) {
+        let key = GateKey::own(level, tenant, name.clone());
+        if self.in_use(&key).is_some() || self.dispatch.gates.number(&key).is_some() {
+            let (gate, note) = (
+                self.gate_number(level, tenant, name),
+                self.pattern_pause(level, tenant, name),
+            );
+            self.change_gate(gate, |gate| gate.pattern_pause = note);
+            self.entry.recheck_shut_gates = true;
+        }
     }
 
     /// Suspends a tenant with the reason `note`, or resumes it if `note` is `None`. A suspension closes the tenant's
@@ -109,7 +123,11 @@ impl Core {
         let was_below = self.is_below_guarantee(number);
         let tenant = &mut self.tenants[number];
         let reordered = tenant.row.settings.aging != settings.aging;
+        let is_reweighed = tenant.row.settings.weight != settings.weight;
         tenant.row.settings = settings;
+        if is_reweighed {
+            self.reweigh_members(number);
+        }
         self.guarantee_changed(number, was_below);
         self.mark_tenant(number);
         if reordered {
@@ -127,7 +145,9 @@ impl Core {
         let selector = rule.selector.clone();
         self.dispatch.rule_set.insert(rule);
         self.refresh_limits(&selector);
-        self.make_missing_gates(&selector);
+        if !selector.shared {
+            self.make_missing_gates(&selector);
+        }
     }
 
     /// Removes a limit rule. Returns false if the rule did not exist.
@@ -143,6 +163,9 @@ impl Core {
     fn refresh_limits(&mut self, selector: &LimitSelector) {
         let gates = self.dispatch.gates.iter_from(GateRef::FIRST);
         let affected = gates.filter(|(_, gate)| {
+            if selector.shared || gate.key.scope != Scope::Own {
+                return selector.shared && gate.is_shared_limiter();
+            }
             let tenant = match gate.key.level {
                 LimitLevel::Cluster => "",
                 _ => &self.tenants[gate.key.tenant].row.name,
@@ -151,6 +174,9 @@ impl Core {
         });
         for number in affected.map(|(number, _)| number).collect::<Vec<_>>() {
             self.refresh_limit(number);
+        }
+        if selector.shared {
+            self.relink_shared_limits();
         }
         self.entry.recheck_shut_gates = true;
     }

@@ -11,7 +11,7 @@ mod row;
 
 pub use command::{HistoryCommand, SetHistory};
 pub use quota::HistoryQuotaRow;
-pub use records::{RECORD_RETENTION, record_channel};
+pub use records::{RECORD_RETENTION, StoreRecords, record_channel};
 pub use removal::{Purge, Release, Removal, Removed, Retained, Revived};
 pub use row::{HELD, HistoryRow, KEPT_IDS, KEPT_KEYS, Keep};
 

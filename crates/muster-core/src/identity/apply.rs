@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{Grant, IdentityCommand, KeyId, KeyRow, Role};
 use crate::apply::out_of_range;
 use crate::core::Core;
+use crate::level::Feature;
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::{Name, TenantId, Timestamp};
 use crate::protocol::reply::{Refusal, Reply};
@@ -25,6 +26,7 @@ impl Core {
                 name,
                 grants,
                 expires_at,
+                provisioning,
             } => self.create_key(KeyRow {
                 id,
                 hash,
@@ -33,6 +35,7 @@ impl Core {
                 created_at: self.meta.now,
                 expires_at,
                 used_at: 0,
+                provisioning,
             })?,
             IdentityCommand::RevokeKey { id } => self.remove_key(id),
             IdentityCommand::UseKeys { ids, hour } => self.use_keys(&ids, hour),
@@ -51,6 +54,9 @@ impl Core {
         }
         if row.name.len() > NAME_MAX {
             return Err(out_of_range("name", row.name.len(), "at most 128 bytes"));
+        }
+        if row.provisioning.is_some() {
+            self.needs(Feature::Provisioning)?;
         }
         self.check_grants(&row.grants)?;
         let now = self.meta.now;

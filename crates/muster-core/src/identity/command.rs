@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::row::{Grant, KeyId};
+use super::row::{Grant, KeyId, Provisioning};
 use crate::protocol::ids::{Name, Timestamp};
 
 /// A command that manages API keys.
@@ -23,6 +23,9 @@ pub enum IdentityCommand {
         grants: Arc<[Grant]>,
         /// When the key expires, in replicated time, or 0 for never.
         expires_at: Timestamp,
+        /// The tenants that a key with the role [`crate::Role::Provisioner`] may create. Requires
+        /// [`crate::Feature::Provisioning`].
+        provisioning: Option<Box<Provisioning>>,
     },
     /// Revokes an API key. Proposed by the API on behalf of an administrator. Succeeds even if the key does not exist.
     RevokeKey {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 pub use command::IdentityCommand;
 pub use role::{Right, Role};
-pub use row::{Grant, KeyId, KeyRow};
+pub use row::{Grant, KeyId, KeyRow, Provisioning};
 
 use crate::core::Core;
 use crate::protocol::hash::{Effect, digest};

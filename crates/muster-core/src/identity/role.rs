@@ -22,13 +22,17 @@ pub enum Right {
     ManageTenants,
     ManageCluster,
     Audit,
+    CreateTenants,
 }
 
 impl Right {
     /// Returns whether the right concerns the whole cluster. Only a role that is granted for all tenants confers such a
     /// right.
     pub fn is_of_cluster(self) -> bool {
-        matches!(self, Self::ReadCluster | Self::ManageTenants | Self::ManageCluster)
+        matches!(
+            self,
+            Self::ReadCluster | Self::CreateTenants | Self::ManageTenants | Self::ManageCluster
+        )
     }
 
     /// Returns whether uses of the right are recorded in the audit log, which is the case for rights that change
@@ -40,6 +44,7 @@ impl Right {
             | Self::Operate
             | Self::Limit
             | Self::ManageKeys
+            | Self::CreateTenants
             | Self::ManageTenants
             | Self::ManageCluster => true,
             Self::Find
@@ -91,11 +96,13 @@ roles! {
     /// Has all rights within its tenants.
     TenantAdmin "tenant-admin": Find Read ReadPayloads Enqueue Automate Cancel Work Operate Limit ReadKeys ManageKeys ReadCluster Audit;
     /// Has all rights. Can only be granted for all tenants.
-    ClusterAdmin "cluster-admin": Find Read ReadPayloads Enqueue Automate Cancel Work Operate Limit ReadKeys ManageKeys ReadCluster ManageTenants ManageCluster Audit;
+    ClusterAdmin "cluster-admin": Find Read ReadPayloads Enqueue Automate Cancel Work Operate Limit ReadKeys ManageKeys ReadCluster CreateTenants ManageTenants ManageCluster Audit;
     /// Reads API keys and the audit log.
     Auditor "auditor": Find ReadKeys ReadCluster Audit;
     /// Enqueues, runs, cancels and reads jobs. Keys can have this role from [`crate::THIRD_RELEASE`] on.
     Application "application": Find Read ReadPayloads Enqueue Cancel Work;
+    /// Creates tenants as its key's [`crate::Provisioning`] specifies. Can only be granted for all tenants.
+    Provisioner "provisioner": Find CreateTenants;
 }
 
 impl Role {

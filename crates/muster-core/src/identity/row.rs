@@ -36,4 +36,15 @@ pub struct KeyRow {
     pub expires_at: Timestamp,
     /// The start of the hour in which the key was last used, in replicated time, or 0 if it has never been used.
     pub used_at: Timestamp,
+    /// The tenants that a key with the role [`Role::Provisioner`] may create.
+    pub provisioning: Option<Box<Provisioning>>,
+}
+
+/// The restrictions on the tenants that a key creates.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Provisioning {
+    /// The text with which each name must start.
+    pub prefix: Name,
+    /// The tenant whose settings and quotas each new tenant receives.
+    pub template: TenantId,
 }

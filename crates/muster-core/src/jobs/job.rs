@@ -188,6 +188,9 @@ pub struct JobOptions {
     /// The name of the API key or user that enqueued the job. It is part of the interned options so that the jobs of
     /// one caller share it.
     pub enqueued_by: Option<Name>,
+    /// Whether the job becomes dead when an attempt times out, regardless of `max_attempts`. Requires
+    /// [`crate::Feature::FailOnTimeout`].
+    pub fail_on_timeout: bool,
 }
 
 impl Default for JobOptions {
@@ -203,6 +206,7 @@ impl Default for JobOptions {
             preferred_labels: Vec::new(),
             slots: 1,
             enqueued_by: None,
+            fail_on_timeout: false,
         }
     }
 }

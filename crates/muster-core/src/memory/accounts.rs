@@ -1,7 +1,7 @@
 //! Charges the memory that no node can evict to tenants. [`Core::charged`] is the only list of it, and gives both the
 //! cluster's total and each tenant's part.
 
-use super::{GATE_MEMORY, LANE_MEMORY, PAIR_MEMORY, QUEUE_MEMORY, TenantTotals};
+use super::{GATE_MEMORY, LANE_MEMORY, PAIR_MEMORY, QUEUE_MEMORY, SHARED_LIMIT_MEMORY, TenantTotals};
 use crate::check::same;
 use crate::cold::COLD_LANE_MEMORY;
 use crate::collections::refs::Position;
@@ -82,6 +82,7 @@ pub(crate) enum Charge {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Overhead {
     pub(crate) lanes: u64,
+    /// The memory of the lanes and of their shared limits.
     pub(crate) lane_memory: u64,
     /// The number of lanes that can never have cold jobs, because there are more lanes than evictable jobs.
     pinned_lanes: u64,
@@ -208,7 +209,9 @@ impl Core {
             counted[lane.tenant].lane_memory += self.memory_of_lane(lane);
         }
         for (_, gate) in self.dispatch.gates().iter_from(GateRef::FIRST) {
-            counted[gate.key.tenant].limit_keys += u64::from(gate.key.level == LimitLevel::Key);
+            let counted = &mut counted[gate.key.tenant];
+            counted.limit_keys += u64::from(gate.key.level == LimitLevel::Key && gate.key.pattern().is_none());
+            counted.lane_memory += u64::from(gate.is_member()) * SHARED_LIMIT_MEMORY;
         }
         for (_, queue) in self.queues.iter() {
             counted[queue.tenant].held_orders += queue.held_orders.len() as u64 + queue.cold_orders;

@@ -58,6 +58,8 @@ pub(crate) const QUEUE_MEMORY: u64 = 256;
 /// The memory overhead of a limiter (gate), in bytes. There is one for each limit key in use, and for each queue and
 /// kind that has a limit.
 const GATE_MEMORY: u64 = 384;
+/// The memory of one tenant's part in a shared limit. It includes the limiter, which may have no other member.
+pub(crate) const SHARED_LIMIT_MEMORY: u64 = 4 * GATE_MEMORY;
 
 // With the reference counts of its `Arc`, a `JobSpec` takes 256 bytes, and the allocator's next size class is 320
 // bytes. Fields that few jobs use belong in `extras`.

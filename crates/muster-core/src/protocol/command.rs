@@ -13,7 +13,7 @@ use crate::cluster::ClusterCommand;
 use crate::dead::{DeadCommand, RedriveId};
 use crate::defaults::SetDefaults;
 use crate::event::EventCommand;
-use crate::history::{HistoryCommand, Keep, SetHistory};
+use crate::history::{HistoryCommand, Keep, SetHistory, StoreRecords};
 use crate::identity::IdentityCommand;
 use crate::jobs::debug::DebugCommand;
 use crate::jobs::job::{JobError, JobSpec, Priority};
@@ -31,6 +31,7 @@ use crate::sqs::{HandleRequests, SqsCommand};
 use crate::step::{Activity, StepCommand, StepId, StepReport};
 use crate::tenancy::TenancyCommand;
 use crate::tenants::limit::{LimitRule, LimitSelector, RateLimit};
+use crate::tenants::patterns::PatternCommand;
 use crate::tenants::quota::Quota;
 use crate::workflow::WorkflowCommand;
 
@@ -181,6 +182,8 @@ pub enum Command {
         tenant: Name,
         /// The limit key whose throttle is cleared.
         key: Name,
+        /// Whether to clear the throttle of the key's shared limiters too. Requires [`crate::Feature::SharedLimits`].
+        shared: bool,
     },
     /// Unblocks the jobs that wait behind a dead job with the same ordering key. Proposed by the API for an operator
     /// who does not want to redrive the dead job. Succeeds even if the key is not held.
@@ -335,6 +338,10 @@ pub enum Command {
     /// Writes a record to the history, with a new id. Rejected while the tenant is suspended. A retried command writes a
     /// second record, which readers recognise by its `seed`.
     WriteRecord(Box<JobSpec>),
+    /// Pauses or resumes a queue or kind, or changes its default job options, in all tenants that match a pattern.
+    Pattern(Box<PatternCommand>),
+    /// Writes records to the history as jobs that have already succeeded.
+    StoreRecords(Box<StoreRecords>),
 }
 
 impl Command {
@@ -375,6 +382,7 @@ impl Command {
                 | Self::Debug(_)
                 | Self::Settings(_)
                 | Self::Sqs(_)
+                | Self::Pattern(_)
         )
     }
 }
@@ -431,6 +439,9 @@ pub enum AttemptOutcome {
         retry_after: Millis,
         /// The error that the throttling service returned to the handler.
         why: JobError,
+        /// Whether the worker may run the jobs of all tenants, so that the key's shared limiters are throttled too.
+        /// Requires [`crate::Feature::SharedLimits`].
+        shared: bool,
     },
     /// The attempt succeeded, and its child jobs are enqueued atomically. If any child is rejected, none is enqueued
     /// and the attempt fails with [`crate::CHILD_REFUSED`].

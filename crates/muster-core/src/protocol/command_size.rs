@@ -11,6 +11,7 @@ use crate::notes::Note;
 use crate::protocol::command::{AttemptOutcome, Command, SessionSpec};
 use crate::protocol::ids::Name;
 use crate::step::{Step, StepId};
+use crate::tenants::patterns::PatternChange;
 
 /// The estimated fixed size in bytes of an encoded command, and of each attempt outcome in a report.
 const BASE_BYTES: usize = 48;
@@ -26,6 +27,7 @@ impl Command {
         match self {
             Self::Enqueue(spec) | Self::Redrive { spec, .. } | Self::WriteRecord(spec) => std::slice::from_ref(&**spec),
             Self::EnqueueMany { jobs, .. } => jobs,
+            Self::StoreRecords(command) => &command.records,
             // The template stands for the jobs that the schedule will create.
             Self::Schedule(command) => command.template(),
             Self::Workflow(command) => command.jobs(),
@@ -71,6 +73,7 @@ impl Command {
             | Self::Settings(_)
             | Self::Sqs(_)
             | Self::SqsHandles(_)
+            | Self::Pattern(_)
             | Self::Operate(_) => &[],
         }
     }
@@ -83,6 +86,7 @@ impl Command {
                 | Self::Redrive { .. }
                 | Self::EnqueueMany { .. }
                 | Self::WriteRecord(_)
+                | Self::StoreRecords(_)
                 | Self::Batch(_)
                 | Self::Event(_) => self.new_jobs().iter().map(spec_bytes).sum(),
                 Self::Report { results, .. } => results.iter().map(|report| report.outcome.encoded_bytes()).sum(),
@@ -116,6 +120,13 @@ impl Command {
                         + pairs_bytes(&command.set.required_labels)
                         + pairs_bytes(&command.set.preferred_labels)
                 }
+                Self::Pattern(command) => match &command.change {
+                    PatternChange::Pause(note) => 2 * BASE_BYTES + note.len(),
+                    PatternChange::Resume => 2 * BASE_BYTES,
+                    PatternChange::Defaults { set, .. } => {
+                        3 * BASE_BYTES + pairs_bytes(&set.required_labels) + pairs_bytes(&set.preferred_labels)
+                    }
+                },
                 Self::Detach(detachment) => ID_BYTES + detachment.leases.len() * ID_BYTES,
                 Self::Lease(command) => match &**command {
                     LeaseCommand::Resume { session, leases } => session_bytes(session) + leases.len() * ID_BYTES,

@@ -47,7 +47,9 @@ pub(crate) fn report(outcome: &AttemptOutcome) -> u64 {
         AttemptOutcome::Preempted => 4,
         AttemptOutcome::Cancelled => 5,
         AttemptOutcome::Snoozed { delay, why } => failure(6, why, *delay),
-        AttemptOutcome::Throttled { key, retry_after, why } => failure(7, why, *retry_after) ^ text(key),
+        AttemptOutcome::Throttled {
+            key, retry_after, why, ..
+        } => failure(7, why, *retry_after) ^ text(key),
         AttemptOutcome::Crashed { error } => failure(8, error, 0),
         AttemptOutcome::Completed(success) => match &success.continuation {
             None => xxh3_64_with_seed(&success.result, 1),
@@ -142,6 +144,7 @@ pub(crate) enum Effect {
     RetentionExtended,
     Recheck,
     RecordWritten,
+    PatternSet,
 }
 
 impl Effects {

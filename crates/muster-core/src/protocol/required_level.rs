@@ -1,8 +1,9 @@
 //! Determines which feature level the cluster must have activated before a node proposes a command.
 
 use crate::{
-    AuditCommand, Backoff, BatchCommand, Command, DeadCommand, EventCommand, Feature, JobSpec, LeaseCommand,
-    RolloutAction, ScheduleCommand, SettingsCommand, StepCommand, TenancyCommand, WorkflowCommand, WorkflowJob,
+    AuditCommand, Backoff, BatchCommand, Command, DeadCommand, EventCommand, Feature, IdentityCommand, JobSpec,
+    LeaseCommand, RolloutAction, ScheduleCommand, SettingsCommand, StepCommand, TenancyCommand, WorkflowCommand,
+    WorkflowJob,
 };
 
 /// The feature that the cluster must have activated before it can accept a request.
@@ -38,6 +39,7 @@ impl Command {
             Self::Once { command, .. } | Self::Audited { command, .. } => command.required_level(),
             Self::Enqueue(job) => job.required_level(),
             Self::EnqueueMany { jobs: all, .. } => jobs(all),
+            Self::Alert(command) if command.has_tenant_pattern() => field(Feature::TenantPatterns, "rule.tenants"),
             Self::Alert(command) => match command.extended_field() {
                 Some(name) => field(Feature::ExtendedAlertRules, name),
                 None => field(Feature::Alerts, "alert"),
@@ -52,6 +54,7 @@ impl Command {
             },
             Self::Cancelling(_) => in_apply(Feature::CancelGrace),
             Self::Dead(command) => match &**command {
+                DeadCommand::Redrive(redrive) if redrive.tenants.is_some() => field(Feature::TenantPatterns, "tenants"),
                 DeadCommand::Redrive(redrive) if redrive.include_older => {
                     field(Feature::ReplayOlderJobs, "include_older")
                 }
@@ -104,6 +107,7 @@ impl Command {
             },
             Self::SetDefaults(command) => match command.set.backoff {
                 _ if command.set.retain_steps.is_some() => field(Feature::RetainedSteps, "set.retain_steps"),
+                _ if command.set.fail_on_timeout.is_some() => field(Feature::FailOnTimeout, "set.fail_on_timeout"),
                 Some(Backoff::List { .. }) => field(Feature::BackoffList, "set.backoff.list"),
                 _ => in_apply(Feature::JobDefaults),
             },
@@ -117,6 +121,16 @@ impl Command {
             }
             Self::Sqs(_) | Self::SqsHandles(_) => field(Feature::SqsQueues, "an SQS request"),
             Self::WriteRecord(_) => field(Feature::Records, "record"),
+            Self::StoreRecords(_) => field(Feature::Records, "records"),
+            Self::Pattern(_) => field(Feature::TenantPatterns, "tenants"),
+            Self::SetLimit(rule) if rule.selector.shared => field(Feature::SharedLimits, "limit.shared"),
+            Self::DeleteLimit(selector) if selector.shared => field(Feature::SharedLimits, "shared"),
+            Self::Identity(command) => match **command {
+                IdentityCommand::CreateKey {
+                    provisioning: Some(_), ..
+                } => field(Feature::Provisioning, "provisioning"),
+                _ => None,
+            },
             Self::Tenancy(command) => match **command {
                 TenancyCommand::Suspend { .. } => in_apply(Feature::TenantLifecycle),
                 _ => None,
@@ -148,7 +162,6 @@ impl Command {
             | Self::SetPriority { .. }
             | Self::SetQueueWeight { .. }
             | Self::ChangeTenant { .. }
-            | Self::Identity(_)
             | Self::Notes { .. }
             | Self::Detach(_) => None,
         }
@@ -161,6 +174,8 @@ impl JobSpec {
     pub fn required_level(&self) -> Option<RequiredLevel> {
         let (feature, field) = if self.on_failure().is_some() {
             (Feature::FailureHooks, "on_failure")
+        } else if self.options.fail_on_timeout {
+            (Feature::FailOnTimeout, "fail_on_timeout")
         } else if self.unique().is_some_and(|unique| unique.max_wait != 0) {
             (Feature::UniqueMaxWait, "unique.max_wait")
         } else if self.member().and_then(WorkflowJob::condition).is_some() {

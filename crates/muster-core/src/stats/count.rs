@@ -158,8 +158,8 @@ impl Core {
         let slot = self.stats.slot(key, Allowance::Standard, minute, self.entry.index);
         let counts = self.stats.counts(slot);
         counts.records += 1;
-        counts.stored_byte_seconds +=
-            u128::from(payload_bytes(&row.spec)) * u128::from((row.leaves_at - row.ended_at) / 1_000);
+        let retention = row.leaves_at.checked_sub(row.ended_at).unwrap_or(INDEFINITE);
+        counts.stored_byte_seconds += u128::from(payload_bytes(&row.spec)) * u128::from(retention / 1_000);
     }
 
     /// Closes the current minute of statistics if the clock has moved to another minute, and runs the once-per-minute

@@ -197,6 +197,7 @@ parts_with_rows! {
     debug,
     settings,
     pauses,
+    patterns,
     history_quotas,
     steps.rows,
     steps.orphans.rows,

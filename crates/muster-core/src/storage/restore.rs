@@ -11,7 +11,8 @@ use crate::jobs::job::{JobRow, JobState};
 use crate::jobs::live::{Job, Run};
 use crate::protocol::ids::TenantId;
 use crate::storage::row::{
-    EndedRow, FleetKey, FleetRow, GateRow, KindCostRow, MetaRow, OrderRow, QueueRow, Row, SessionRow, TenantRow,
+    EndedRow, FleetKey, FleetRow, GateRow, KindCostRow, MetaRow, OrderRow, QueueRow, Row, SessionRow, SharedGateRow,
+    TenantRow,
 };
 use crate::tenants::limit::{LimitLevel, LimitRule};
 use crate::tenants::tenant::Tenant;
@@ -36,6 +37,7 @@ struct RowsByKind {
     costs: Vec<KindCostRow>,
     limits: Vec<LimitRule>,
     gates: Vec<GateRow>,
+    shared_gates: Vec<SharedGateRow>,
     orders: Vec<OrderRow>,
     fleets: Vec<FleetRow>,
 }
@@ -114,6 +116,7 @@ impl Core {
                 Row::KindCost(row) => sorted.costs.push(row),
                 Row::Limit(rule) => sorted.limits.push(rule),
                 Row::Gate(row) => sorted.gates.push(row),
+                Row::SharedGate(row) => sorted.shared_gates.push(*row),
                 Row::Order(row) => sorted.orders.push(row),
                 Row::Fleet(row) => sorted.fleets.push(row),
                 Row::Node(row) => core.cluster.nodes.restore(row).map_err(RestoreError)?,
@@ -147,6 +150,7 @@ impl Core {
                 Row::Debug(row) => core.debug.restore(row).map_err(RestoreError)?,
                 Row::Settings(row) => core.settings.restore(row).map_err(RestoreError)?,
                 Row::Pause(row) => core.pauses.restore(row).map_err(RestoreError)?,
+                Row::Pattern(row) => core.patterns.restore(row).map_err(RestoreError)?,
                 Row::HistoryQuota(row) => core.history_quotas.restore(row).map_err(RestoreError)?,
                 Row::Step(row) => core.steps.rows.restore(row).map_err(RestoreError)?,
                 Row::Orphan(row) => core.steps.orphans.rows.restore(row).map_err(RestoreError)?,
@@ -169,6 +173,9 @@ impl Core {
         core.restore_costs(sorted.costs)?;
         for row in sorted.gates {
             core.restore_gate(row)?;
+        }
+        for row in sorted.shared_gates {
+            core.restore_shared_gate(row)?;
         }
         core.restore_queues(sorted.queues)?;
         core.restore_orders(sorted.orders)?;
@@ -344,7 +351,7 @@ impl Core {
     pub fn rows(&self) -> Vec<Row> {
         let mut rows = vec![Row::Meta(self.meta.clone())];
         rows.extend(self.dispatch.rule_set().rules().cloned().map(Row::Limit));
-        rows.extend(self.gate_rows().map(Row::Gate));
+        rows.extend(self.gate_rows());
         rows.extend(
             self.orders
                 .iter()
@@ -394,6 +401,7 @@ impl Core {
         rows.extend(self.debug.rows());
         rows.extend(self.settings.rows());
         rows.extend(self.pauses.rows());
+        rows.extend(self.patterns.rows());
         rows.extend(self.history_quotas.rows());
         rows.extend(self.steps.rows.rows());
         rows.extend(self.steps.orphans.rows.rows());

@@ -40,6 +40,7 @@ use crate::storage::rows::Stored;
 use crate::tenancy::Export::{As, Omitted};
 use crate::tenancy::{ExportRecord as Record, Owner, RowKind};
 use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
+use crate::tenants::patterns::PatternRow;
 use crate::tenants::pauses::PauseRow;
 use crate::unique::UniqueRow;
 use crate::workflow::{ParentRow, WorkflowRow};
@@ -202,7 +203,7 @@ row_kinds! {
         => tenant(Owner::Tenant(row.tenant), Omitted("dead_group")), Bounded;
     /// A bulk redrive that is in progress or finished recently.
     23 Redrive(RedriveRow) row: id u64 = row.what.id
-        => tenant(Owner::Tenant(row.tenant), Omitted("redrive")), Bounded;
+        => tenant(Owner::of(row.tenant), Omitted("redrive")), Bounded;
     /// The definition of a schedule.
     24 Schedule(ScheduleRow) row: id u64 = row.id
         => tenant(Owner::Tenant(row.tenant), As(&[Record::Schedule])), To(MemoryCause::Schedules);
@@ -272,6 +273,13 @@ row_kinds! {
     /// A purged or deleted SQS queue whose messages are being cancelled.
     47 SqsSweep(SqsSweepRow) row: tenant TenantId = row.tenant, queue Name = row.queue.clone()
         => tenant(Owner::Tenant(row.tenant), Omitted("pending_cancellation")), Bounded;
+    /// A shared limiter, which has tenant 0, or one tenant's usage of it.
+    48 SharedGate(Box<SharedGateRow>) row: level LimitLevel = row.gate.level, tenant TenantId = row.gate.tenant,
+        tenants Name = row.tenants.clone(), name Name = row.gate.name.clone()
+        => tenant(Owner::of(row.gate.tenant), Omitted("limiter_state")), To(MemoryCause::Routing);
+    /// The pause and the default job options of a queue or kind in all tenants that match a pattern.
+    49 Pattern(PatternRow) row: level LimitLevel = row.level, name Name = row.name.clone(), tenants Name = row.tenants.clone()
+        => cluster, Bounded;
 }
 
 /// Implements `KeyPart` for id types by encoding the wrapped number.
@@ -301,17 +309,22 @@ impl KeyPart for LimitLevel {
     }
 }
 
+/// The bit that is added to the level in the key of a shared rule.
+const SHARED_RULE: u8 = 0x80;
+
 impl KeyPart for LimitSelector {
     fn write(&self, last: bool, out: &mut Vec<u8>) {
-        self.level.write(false, out);
+        (self.level as u8 | if self.shared { SHARED_RULE } else { 0 }).write(false, out);
         self.tenants.write(false, out);
         self.names.write(last, out);
     }
     fn read(last: bool, rest: &mut &[u8]) -> Result<Self, muster_encoding::Error> {
+        let level = u8::read(false, rest)?;
         Ok(Self {
-            level: KeyPart::read(false, rest)?,
+            level: KeyPart::read(false, &mut &[level & !SHARED_RULE][..])?,
             tenants: KeyPart::read(false, rest)?,
             names: KeyPart::read(last, rest)?,
+            shared: level & SHARED_RULE != 0,
         })
     }
 }
@@ -625,6 +638,43 @@ pub struct GateRow {
     pub throttled_until: Timestamp,
     /// The operator's reason, if the limiter's kind is paused or its tenant is suspended.
     pub paused: Option<Name>,
+}
+
+/// The stored state of a shared limiter, or of one tenant that uses it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedGateRow {
+    /// The state that all limiters have. In a tenant's row, `shut_for` is the job for which the tenant is in the
+    /// limiter's queue.
+    pub gate: GateRow,
+    /// The tenant pattern of the limit.
+    pub tenants: Name,
+    /// The state that orders the tenants.
+    pub order: SharedOrder,
+}
+
+/// The state with which a shared limiter orders its tenants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedOrder {
+    /// For a tenant, its tokens divided by its weight. For the limiter, the tenant's value before the latest start, at
+    /// which newcomers join.
+    pub tokens: u128,
+    /// For the limiter, its number of starts. For a tenant, that number at the tenant's latest start.
+    pub starts: u64,
+    /// For the limiter, the end of its wait for a free slot. For a tenant without jobs, the time at which its usage may
+    /// be forgotten. Otherwise 0.
+    pub timer: Timestamp,
+    /// Whether the limiter has waited for a free slot in vain, and now skips the tenants that have none.
+    pub skips: bool,
+}
+
+impl SharedOrder {
+    /// The state of a limiter or tenant that has not started a job.
+    pub const INITIAL: Self = Self {
+        tokens: 0,
+        starts: 0,
+        timer: 0,
+        skips: false,
+    };
 }
 
 /// An ordering key that is blocked by a dead job.

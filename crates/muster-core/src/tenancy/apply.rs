@@ -36,6 +36,7 @@ impl Core {
             TenancyCommand::StopJobs { name } => self.stop_jobs(&name),
             TenancyCommand::Empty { name } => self.empty_tenant(&name),
             TenancyCommand::Remove { name, ended_jobs } => self.remove_tenant(name, ended_jobs),
+            TenancyCommand::Provision { name, template } => self.provision_tenant(name, template),
         }
     }
 
@@ -229,7 +230,7 @@ impl Core {
     fn remove_unindexed_rows_of(&mut self, tenant: TenantId) {
         self.alerts.remove_owned_by(tenant);
         self.dead.groups.remove_owned_by(tenant);
-        self.dead.redrives.remove_owned_by(tenant);
+        self.forget_redrives_of(tenant);
         self.debug.remove_owned_by(tenant);
         self.defaults.remove_owned_by(tenant);
         self.graces.remove_owned_by(tenant);

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::command::Command;
 use crate::protocol::ids::{Name, TenantId, Timestamp};
 
-/// A command that suspends, resumes or purges a whole tenant.
+/// A command that provisions, suspends, resumes or purges a whole tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TenancyCommand {
     /// Suspends a tenant: no more of its jobs are accepted or started, but running jobs continue. Proposed by the API
@@ -43,6 +43,14 @@ pub enum TenancyCommand {
         /// The number of finished jobs in the tenant's history. The API counts them, because the core cannot read the
         /// history.
         ended_jobs: u64,
+    },
+    /// Creates a tenant with the settings and quotas of another. Proposed by the API for a provisioning key. Rejected if
+    /// the name is taken, if the template has been purged, or if the cluster has 100,000 tenants.
+    Provision {
+        /// The new tenant's name.
+        name: Name,
+        /// The tenant whose settings are copied.
+        template: TenantId,
     },
 }
 

@@ -4,6 +4,8 @@
 //! tenant, queue, kind or key. Every name has its own limiter, so a key rule for `*` with a concurrency of 5 allows
 //! five jobs *per key*. Only the most specific rule of a level applies. A job starts when all its limiters admit it at
 //! the same time.
+//!
+//! A shared rule gives each name one limiter for all matching tenants. It applies in addition to the other rules.
 
 use serde::{Deserialize, Serialize};
 
@@ -72,6 +74,9 @@ pub struct LimitSelector {
     pub tenants: Name,
     /// The pattern for queues, kinds or keys; `*` at the cluster and tenant levels.
     pub names: Name,
+    /// Whether all matching tenants share one limiter for each name. Shared rules override each other only if they have
+    /// the same tenant pattern. Requires [`crate::Feature::SharedLimits`].
+    pub shared: bool,
 }
 
 /// A rule that limits the start rate or the concurrency of the jobs that its selector matches.

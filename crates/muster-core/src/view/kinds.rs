@@ -44,11 +44,7 @@ impl Core {
 
     fn kind(&self, number: TenantRef, name: &Name) -> KindView {
         let tenant = &self.tenants[number];
-        let key = GateKey {
-            level: LimitLevel::Kind,
-            tenant: number,
-            name: name.clone(),
-        };
+        let key = GateKey::own(LimitLevel::Kind, number, name.clone());
         let gate = self
             .dispatch
             .gates()
@@ -62,7 +58,8 @@ impl Core {
         });
         KindView {
             name: name.clone(),
-            paused: gate.and_then(|gate| gate.paused.clone()),
+            paused: (gate.and_then(|gate| gate.paused.clone()))
+                .or_else(|| self.pattern_pause(LimitLevel::Kind, number, name)),
             available: kind.map_or(0, |kind| kind.available),
             running: kind.map_or(0, |kind| kind.running),
             mean_run: known.and_then(|kind| tenant.kinds.mean_run(kind)),

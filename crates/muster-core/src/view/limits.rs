@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::collections::refs::{GateRef, JobRef, LaneRef, Position, TenantRef};
 use crate::core::Core;
-use crate::dispatch::{Gate, GateKey, Lane, LaneState, Turn, fits};
+use crate::dispatch::{Gate, GateKey, Lane, LaneState, Scope, Turn, fits};
 use crate::protocol::ids::{JobId, Name, SessionId, TenantId, Timestamp};
 use crate::protocol::query::{LimitUse, LimitUses, LimiterView};
 use crate::tenants::gcra;
@@ -52,19 +52,22 @@ impl Core {
                     next: Some(number.raw()),
                 };
             }
-            let own =
-                gate.key.level == LimitLevel::Cluster || tenant.is_none_or(|tenant| gate.key.tenant.id() == tenant);
-            if !own {
-                continue;
-            }
-            let Some(rule) = self.rules_of(&gate.key).next() else {
+            let is_own = tenant.is_none_or(|tenant| gate.key.tenant.id() == tenant);
+            // One tenant's usage of a shared limit is that of its member.
+            let limiter = match gate.key.scope {
+                Scope::Own if is_own || gate.key.level == LimitLevel::Cluster => number,
+                Scope::Shared(_) if tenant.is_none() => number,
+                Scope::Member(_) if tenant.is_some() && is_own => gate.sharing().limiter,
+                _ => continue,
+            };
+            let Some(rule) = self.rules_of(&self.dispatch.gates()[limiter].key).next() else {
                 continue;
             };
             let sum = uses.entry(&rule.selector).or_default();
             sum.names += 1;
             sum.running += self.running_at(gate);
             sum.waiting += self.waiting_at(gate);
-            sum.closed += u64::from(self.is_closed(number));
+            sum.closed += u64::from(self.is_closed(limiter));
         }
         LimitUses {
             uses: uses
@@ -86,14 +89,46 @@ impl Core {
             LimitLevel::Cluster | LimitLevel::Tenant => Name::from(""),
             _ => name.clone(),
         };
-        Some(GateKey { level, tenant, name })
+        Some(GateKey::own(level, tenant, name))
     }
 
     /// Returns the state of the limiter for the cluster or for one tenant, queue, kind or limit key, with up to `limit`
     /// of the jobs that are waiting for it. Returns `None` if the tenant does not exist. `name` is ignored for the
     /// cluster and tenant levels.
     pub fn limiter(&self, level: LimitLevel, tenant: TenantId, name: &Name, limit: usize) -> Option<LimiterView> {
-        let key = self.gate_of_name(level, tenant, name)?;
+        Some(self.limiter_view(self.gate_of_name(level, tenant, name)?, limit))
+    }
+
+    /// Returns the state of the shared limiters of a queue, kind or limit key. With a tenant, returns only those that
+    /// apply to it, counts only its jobs, and lists up to `limit` of them.
+    pub fn shared_limiters(
+        &self,
+        level: LimitLevel,
+        tenant: Option<TenantId>,
+        name: &Name,
+        limit: usize,
+    ) -> Vec<LimiterView> {
+        let rules = self.dispatch.rule_set().all_shared_of(level, name);
+        let view = |rule: &LimitRule| {
+            let tenants = &rule.selector.tenants;
+            let all = self.limiter_view(GateKey::shared(level, tenants.clone(), name.clone()), 0);
+            let Some(tenant) = tenant else { return Some(all) };
+            let key = self.gate_of_name(level, tenant, name)?;
+            if !self.is_in_pattern(key.tenant, tenants) {
+                return None;
+            }
+            let own = self.limiter_view(key.within(Scope::Member(tenants.clone())), limit);
+            Some(LimiterView {
+                running: own.running,
+                waiting: own.waiting,
+                waiters: own.waiters,
+                ..all
+            })
+        };
+        rules.filter_map(view).collect()
+    }
+
+    fn limiter_view(&self, key: GateKey, limit: usize) -> LimiterView {
         let rules: Vec<LimitRule> = self.rules_of(&key).cloned().collect();
         let number = self.dispatch.gates().number(&key);
         let temporary;
@@ -107,7 +142,7 @@ impl Core {
         let over_burst = gate.wait_list.over_burst.iter().take(LANES_MAX).copied();
         let full = self.is_full(gate);
         let next = gate.admits_at(1);
-        Some(LimiterView {
+        LimiterView {
             rules,
             tokens: gate.limit.rate.map(|rate| gcra::level(&rate, gate.arrival, now)),
             running: self.running_at(gate),
@@ -123,20 +158,25 @@ impl Core {
             throttled_until: gate.reported_throttle(),
             waiters: self.first_jobs(self.lanes_blocked_by(gate).into_iter(), limit),
             too_costly: self.first_jobs(over_burst, limit),
-        })
+        }
     }
 
     /// Builds a limiter in its initial state, so that a query can describe a tenant, queue, kind or limit key that
     /// currently has none.
     fn temporary_gate(&self, key: GateKey) -> Gate {
         let (limit, owner) = (self.limit_of(&key), self.in_use(&key));
+        let pause = self.pattern_pause(key.level, key.tenant, &key.name);
         let mut gate = Gate::new(key, limit);
+        gate.pattern_pause = pause.filter(|_| gate.key.scope == Scope::Own);
         gate.owner = owner.unwrap_or(gate.owner);
         gate
     }
 
     /// Returns whether the limiter identified by `key` applies to the jobs of `lane`.
     fn gate_covers(&self, lane: &Lane, key: &GateKey) -> bool {
+        if let Scope::Shared(_) = key.scope {
+            return (lane.shared.iter()).any(|limit| self.dispatch.gates()[limit.limiter].key == *key);
+        }
         let tenant = &self.tenants[lane.tenant];
         let named = match key.level {
             LimitLevel::Cluster => return !self.is_exempt(lane.tenant),

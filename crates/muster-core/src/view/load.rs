@@ -64,6 +64,8 @@ pub struct LaneLimit {
     pub cost: u32,
     /// Whether a worker has reported that the service behind this limit key is throttling.
     pub throttled: bool,
+    /// The tenant pattern of a shared limit.
+    pub shared_by: Option<Name>,
 }
 
 impl Core {
@@ -139,6 +141,7 @@ impl Core {
             rate: gate.limit.rate,
             cost,
             throttled: gate.reported_throttle() != 0,
+            shared_by: gate.key.pattern().cloned(),
         });
         let classes = lane.classes.iter().map(|class| &self.dispatch.classes()[*class]);
         let draining = !lane.classes.is_empty()

@@ -165,10 +165,12 @@ impl Core {
         let state = self.tenant_by_id(tenant)?;
         let defaults = self.defaults(tenant, LimitLevel::Queue, name).cloned();
         let queue = state.queues.get(name).map(|number| &self.queues[*number]);
+        let own_pause = queue.filter(|queue| queue.paused).map(|queue| queue.note.clone());
+        let pause = own_pause.or_else(|| self.pattern_pause(LimitLevel::Queue, TenantRef::of(tenant), name));
         Some(QueueView {
             name: name.clone(),
-            paused: queue.is_some_and(|queue| queue.paused),
-            note: queue.map(|queue| queue.note.clone()).unwrap_or_default(),
+            paused: pause.is_some(),
+            note: pause.unwrap_or_default(),
             weight: queue.map_or(0, |queue| queue.weight),
             live: queue.map(|queue| queue.live).unwrap_or_default(),
             oldest_available_at: 0,

@@ -26,6 +26,7 @@ impl Effort {
                 .iter()
                 .filter(|one| one.is_err())
                 .for_each(|_| self.count("refused")),
+            (Command::SetLimit(rule), Reply::Done) if rule.selector.shared => self.count("shared rules"),
             (Command::SetLimit(_), Reply::Done) => self.count("rules"),
             (Command::DeleteLimit(_), Reply::Done) => self.count("rules gone"),
             (Command::Report { results, .. }, Reply::Reported(answers)) => {
@@ -93,6 +94,7 @@ fn random_histories_are_not_idle() {
         ("Expired", 5),
         ("Retrying", 12),
         ("rules", 75),
+        ("shared rules", 50),
         ("rules gone", 5),
         ("keys released", 1),
         ("Blocked", 25),

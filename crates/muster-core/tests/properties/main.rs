@@ -23,6 +23,7 @@ mod run;
 mod samples;
 mod schedules;
 mod script;
+mod shared_limits;
 mod unique;
 
 use muster_core::{LEVEL_MAX, LEVEL_MIN};

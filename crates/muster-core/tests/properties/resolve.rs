@@ -11,8 +11,8 @@ use muster_core::{
 
 use crate::model::Model;
 use crate::samples::{
-    EXPIRIES, GRACES, GUARANTEES, KINDS, LIMIT_KEYS, ORDERING_KEYS, QUEUES, TENANTS, class, label, limits, name,
-    outcome, rule, settings,
+    EXPIRIES, GRACES, GUARANTEES, KINDS, LIMIT_KEYS, ORDERING_KEYS, QUEUES, SHARED_PATTERNS, TENANTS, class, label,
+    limits, name, outcome, rule, settings,
 };
 use crate::script::{Act, End, Job};
 
@@ -114,6 +114,7 @@ impl Resolver {
                 max_crashes: job.max_crashes,
                 backoff,
                 attempt_timeout: job.timeout,
+                fail_on_timeout: job.fail_on_timeout,
                 expires_in: job.expires,
                 required_labels: if job.labelled { vec![label()] } else { vec![] },
                 limits: limits(job),
@@ -455,11 +456,24 @@ impl Resolver {
                     *concurrency,
                 ))))
             }
+            Act::SetSharedLimit {
+                level,
+                tenants,
+                names,
+                rate,
+                concurrency,
+            } => {
+                let tenants = SHARED_PATTERNS[*tenants % SHARED_PATTERNS.len()];
+                let mut rule = rule(*level, tenants, *names, *rate, *concurrency);
+                rule.selector.shared = true;
+                self.request(Command::SetLimit(Box::new(rule)))
+            }
             Act::DeleteLimit(at) => {
                 let selector = pick(&model.rules, *at)?.selector.clone();
                 self.request(Command::DeleteLimit(selector))
             }
-            Act::OpenKey { tenant, key } => self.request(Command::OpenKey {
+            Act::OpenKey { tenant, key, shared } => self.request(Command::OpenKey {
+                shared: *shared,
                 tenant: name(TENANTS[*tenant]),
                 key: name(LIMIT_KEYS[*key]),
             }),

@@ -9,6 +9,8 @@ use muster_core::{
 use crate::script::{End, Job};
 
 pub const TENANTS: [&str; 4] = ["default", "acme", "umbra", "late"];
+/// The tenant patterns of shared limits.
+pub const SHARED_PATTERNS: [&str; 2] = ["*", "a*"];
 pub const QUEUES: [&str; 2] = ["mail", "media"];
 pub const KINDS: [&str; 3] = ["resize", "send", "index"];
 pub const LIMIT_KEYS: [&str; 4] = ["api", "api:1", "disk", "never"];
@@ -115,6 +117,7 @@ pub fn rule(level: usize, tenants: &str, names: usize, rate: usize, concurrency:
             level,
             tenants: name(tenants),
             names: name(names),
+            shared: false,
         },
         rate,
         // Raise the cluster's limit, so that it does not block everything most of the time.
@@ -147,9 +150,14 @@ pub fn outcome(end: &End) -> AttemptOutcome {
             why: JobError::default(),
         },
         End::Cancel => AttemptOutcome::Cancelled,
-        End::Throttle { key, retry_after } => AttemptOutcome::Throttled {
+        End::Throttle {
+            key,
+            retry_after,
+            shared,
+        } => AttemptOutcome::Throttled {
             key: name(LIMIT_KEYS[*key]),
             retry_after: *retry_after,
+            shared: *shared,
             why: JobError::default(),
         },
     }

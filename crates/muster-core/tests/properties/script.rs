@@ -37,6 +37,7 @@ pub struct Job {
     pub max_attempts: u32,
     pub max_crashes: u32,
     pub timeout: u64,
+    pub fail_on_timeout: bool,
     pub expires: u64,
     pub labelled: bool,
     /// True if the job prefers workers that have the sample label `disk=fast`.
@@ -61,7 +62,7 @@ pub enum End {
     Preempt,
     Snooze(u64),
     Cancel,
-    Throttle { key: usize, retry_after: u64 },
+    Throttle { key: usize, retry_after: u64, shared: bool },
 }
 
 /// An action of a test script, which becomes at most one state machine command.
@@ -147,10 +148,18 @@ pub enum Act {
         rate: usize,
         concurrency: u32,
     },
+    SetSharedLimit {
+        level: usize,
+        tenants: usize,
+        names: usize,
+        rate: usize,
+        concurrency: u32,
+    },
     DeleteLimit(usize),
     OpenKey {
         tenant: usize,
         key: usize,
+        shared: bool,
     },
     ReleaseOrder(usize),
     Pause {
@@ -200,6 +209,7 @@ fn job() -> impl Strategy<Value = Job> {
         1..3u32,
         prop_oneof![Just(0u64), 1..20_000u64],
         prop_oneof![4 => Just(0u64), 1 => 1..30_000u64],
+        prop::bool::weighted(0.2),
     );
     let rest = (
         (
@@ -227,6 +237,7 @@ fn job() -> impl Strategy<Value = Job> {
         max_attempts: budget.0,
         max_crashes: budget.1,
         timeout: budget.2,
+        fail_on_timeout: budget.4,
         expires: budget.3,
         labelled: rest.0.0,
         prefers: rest.0.1,
@@ -248,7 +259,8 @@ fn end() -> impl Strategy<Value = End> {
         1 => Just(End::Preempt),
         1 => prop_oneof![Just(0u64), 1..5_000u64].prop_map(End::Snooze),
         1 => Just(End::Cancel),
-        1 => (0..4usize, 1..3_000u64).prop_map(|(key, retry_after)| End::Throttle { key, retry_after }),
+        1 => (0..4usize, 1..3_000u64, any::<bool>())
+            .prop_map(|(key, retry_after, shared)| End::Throttle { key, retry_after, shared }),
     ]
 }
 
@@ -288,8 +300,11 @@ fn act() -> impl Strategy<Value = Act> {
         3 => (0..5usize, 0..5usize, 0..6usize, 0..5usize, 0..4u32).prop_map(
             |(level, tenants, names, rate, concurrency)| Act::SetLimit { level, tenants, names, rate, concurrency }
         ),
+        2 => (2..5usize, 0..3usize, 0..6usize, 0..5usize, 0..4u32).prop_map(
+            |(level, tenants, names, rate, concurrency)| Act::SetSharedLimit { level, tenants, names, rate, concurrency }
+        ),
         1 => pick().prop_map(Act::DeleteLimit),
-        1 => (0..3usize, 0..3usize).prop_map(|(tenant, key)| Act::OpenKey { tenant, key }),
+        1 => (0..3usize, 0..3usize, any::<bool>()).prop_map(|(tenant, key, shared)| Act::OpenKey { tenant, key, shared }),
         1 => pick().prop_map(Act::ReleaseOrder),
         1 => (0..3usize, 0..2usize, any::<bool>()).prop_map(|(tenant, queue, paused)| Act::Pause { tenant, queue, paused }),
         1 => (0..3usize, 0..2usize, prop_oneof![1 => Just(0u32), 2 => 1..400u32])

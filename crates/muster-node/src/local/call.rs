@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::address::PrivateAddress;
 use super::connections::Connections;
-use super::handler::{HandlerError, JobContext};
+use super::handler::{HandlerError, JobContext, timed_out};
 use super::http::CONNECT_TIMEOUT;
 use super::outcome::{EndpointResponse, outcome_of};
 
@@ -129,12 +129,14 @@ async fn read(response: &mut Response) -> Result<Option<Bytes>, reqwest::Error> 
 fn failed(error: &reqwest::Error, job: &JobContext, limit: &Limit) -> AttemptOutcome {
     if error.is_timeout() {
         let url = error.url().map_or("the endpoint", Url::as_str);
-        let text = if error.is_connect() && limit.time > CONNECT_TIMEOUT {
-            format!("could not connect to {url} within {}", duration::show(CONNECT_TIMEOUT))
-        } else {
-            format!("no complete response from {url} within {}", limit.describe(job))
-        };
-        return HandlerError::retry("timeout", text).into();
+        if error.is_connect() && limit.time > CONNECT_TIMEOUT {
+            let text = format!("could not connect to {url} within {}", duration::show(CONNECT_TIMEOUT));
+            return HandlerError::retry("timeout", text).into();
+        }
+        return timed_out(
+            &job.job,
+            format!("no complete response from {url} within {}", limit.describe(job)),
+        );
     }
     let mut text = error.to_string();
     let mut source = std::error::Error::source(error);

@@ -84,6 +84,15 @@ impl HandlerError {
     }
 }
 
+/// Returns the outcome of an attempt that has timed out on this node.
+pub(super) fn timed_out(job: &JobSpec, message: String) -> AttemptOutcome {
+    let mut outcome = HandlerError::retry("timeout", message).into();
+    if let AttemptOutcome::Failed { retryable, .. } = &mut outcome {
+        *retryable = !job.options.fail_on_timeout;
+    }
+    outcome
+}
+
 impl From<HandlerError> for AttemptOutcome {
     fn from(error: HandlerError) -> Self {
         match error {
@@ -104,6 +113,7 @@ impl From<HandlerError> for AttemptOutcome {
                 key,
                 retry_after: millis(retry_after),
                 why: JobError::default(),
+                shared: false,
             },
             HandlerError::Cancelled => Self::Cancelled,
         }

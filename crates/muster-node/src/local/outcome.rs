@@ -47,6 +47,7 @@ pub(super) fn outcome_of(response: EndpointResponse, job: &JobSpec, attempt: u32
                 key,
                 retry_after: millis(wait),
                 why: error,
+                shared: false,
             },
             None => AttemptOutcome::Snoozed {
                 delay: millis(wait),

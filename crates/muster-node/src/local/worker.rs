@@ -9,12 +9,12 @@ use std::time::{Duration, SystemTime};
 
 use futures::FutureExt;
 use muster_core::ranges::RESULT_BYTES_MAX;
-use muster_core::{Assignment, AttemptOutcome, AttemptReport, JobId, LeaseId, Millis, Note};
+use muster_core::{Assignment, AttemptOutcome, AttemptReport, Feature, JobId, LeaseId, Millis, Note};
 use muster_text::duration;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio_util::sync::CancellationToken;
 
-use super::handler::{Handler, HandlerError, JobContext, WorkerDefinition};
+use super::handler::{Handler, HandlerError, JobContext, WorkerDefinition, timed_out};
 use crate::context::Context;
 use crate::error::Error;
 use crate::session::open_local_session;
@@ -298,10 +298,13 @@ impl WorkerState {
         let Some(running) = session.running.remove(&lease) else {
             return;
         };
-        let outcome = match outcome {
+        let mut outcome = match outcome {
             AttemptOutcome::Failed { .. } if running.cancel.is_cancelled() => AttemptOutcome::Cancelled,
             other => other,
         };
+        if let AttemptOutcome::Throttled { shared, .. } = &mut outcome {
+            *shared = self.definition.class.tenants.is_empty() && self.context.has(Feature::SharedLimits);
+        }
         tracing::debug!(
             worker = %self.definition.name, job = %running.job, actor = ?myself.get_id(),
             "attempt finished"
@@ -415,6 +418,7 @@ fn deadline(job: &Assignment) -> Option<SystemTime> {
 async fn run(handler: &dyn Handler, context: JobContext) -> AttemptOutcome {
     let (cancelled, deadline) = (context.cancelled.clone(), context.deadline);
     let timeout = Duration::from_millis(context.job.options.attempt_timeout);
+    let job = Arc::clone(&context.job);
     // The call itself may panic before it returns a future.
     let attempt = AssertUnwindSafe(async { handler.run(context).await }).catch_unwind();
     let grace = async {
@@ -435,7 +439,7 @@ async fn run(handler: &dyn Handler, context: JobContext) -> AttemptOutcome {
         () = grace => AttemptOutcome::Cancelled,
         () = out_of_time => {
             let text = format!("no result within the attempt timeout of {}", duration::show(timeout));
-            HandlerError::retry("timeout", text).into()
+            timed_out(&job, text)
         }
     }
 }

@@ -75,13 +75,12 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
             throttled: true,
             ..
         } => {
-            if let Some(tenant) = core.tenant(*tenant) {
-                effects.push(Effect::Throttled {
-                    tenant: tenant.name,
-                    key: name.clone(),
-                    until: *until,
-                });
-            }
+            effects.push(Effect::Throttled {
+                // A shared limiter has no tenant.
+                tenant: core.tenant(*tenant).map(|tenant| tenant.name).unwrap_or_default(),
+                key: name.clone(),
+                until: *until,
+            });
         }
         Event::JobMade { state, spec } => {
             let made = muster_core::Enqueued {

@@ -86,6 +86,8 @@ pub(crate) fn new_enqueue_option(job: &v1::JobSpec) -> Option<RequiredLevel> {
     let on_failure = job.on_failure.as_ref();
     on_failure
         .map(|_| RequiredLevel::for_field(Feature::FailureHooks, "on_failure"))
+        .or((job.fail_on_timeout == Some(true))
+            .then_some(RequiredLevel::for_field(Feature::FailOnTimeout, "fail_on_timeout")))
         .or(max_wait.map(|_| RequiredLevel::for_field(Feature::UniqueMaxWait, "unique.max_wait")))
         .or(list)
         .or_else(on_cancel)

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use futures::{Stream, StreamExt};
-use muster_core::{AttemptReport, AuditedCall, Core, Grant, KeyId, Name, Note, RequestId, Right, Role, TenantId};
+use muster_core::{
+    AttemptOutcome, AttemptReport, AuditedCall, Core, Feature, Grant, KeyId, Name, Note, Provisioning, RequestId,
+    Right, Role, TenantId,
+};
 use muster_proto::v1;
 
 use crate::caller::ResponseStream;
@@ -138,7 +141,7 @@ impl Access {
         if let Some(kind) = &declared.request {
             let (object, detail) = describe_request(kind, &encode_request());
             // Managing a tenant is a cluster-level call, so file the record under the tenant that the request names.
-            if declared.right == Some(Right::ManageTenants) && !object.is_empty() {
+            if matches!(declared.right, Some(Right::CreateTenants | Right::ManageTenants)) && !object.is_empty() {
                 call.tenant = object.as_str().into();
             }
             (call.object, call.detail) = (object.into(), detail.into());
@@ -223,6 +226,24 @@ impl Access {
             sum.retrying += live.retrying;
         }
         sum
+    }
+
+    /// Returns the restrictions on new tenants if the caller has a provisioning key.
+    pub(crate) fn provisioning(&self) -> Option<Box<Provisioning>> {
+        let holder = self.holder.as_ref()?;
+        let Credential::Key(key) = holder.credential else {
+            return None;
+        };
+        holder.guard.raft().read(|core| core.key(key)?.provisioning.clone())
+    }
+
+    /// Lets a worker's throttle reports close shared limiters, if it may run the jobs of all tenants.
+    pub(crate) fn extend_throttles(&self, raft: &muster_raft::Raft, reports: &mut [AttemptReport]) {
+        for report in reports {
+            if let AttemptOutcome::Throttled { shared, .. } = &mut report.outcome {
+                *shared = self.check_all(Right::Work).is_ok() && raft.read(|core| core.has(Feature::SharedLimits));
+            }
+        }
     }
 
     /// Returns whether the caller has any role in the tenant.
@@ -361,6 +382,7 @@ pub(crate) fn right(declared: v1::Right) -> Option<Right> {
         v1::Right::ReadKeys => Right::ReadKeys,
         v1::Right::ManageKeys => Right::ManageKeys,
         v1::Right::ReadCluster => Right::ReadCluster,
+        v1::Right::CreateTenants => Right::CreateTenants,
         v1::Right::ManageTenants => Right::ManageTenants,
         v1::Right::ManageCluster => Right::ManageCluster,
         v1::Right::Audit => Right::Audit,

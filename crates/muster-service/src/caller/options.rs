@@ -100,9 +100,11 @@ fn groups() -> String {
 
 fn role<'de, D: Deserializer<'de>>(from: D) -> Result<Role, D::Error> {
     let text = String::deserialize(from)?;
-    let found = Role::ALL.iter().find(|role| role.as_str() == text);
+    // A provisioner needs a prefix and a template, which only an API key can have.
+    let roles = || Role::ALL.iter().filter(|role| **role != Role::Provisioner);
+    let found = roles().find(|role| role.as_str() == text);
     found.copied().ok_or_else(|| {
-        let known: Vec<_> = Role::ALL.iter().map(|role| role.as_str()).collect();
+        let known: Vec<_> = roles().map(|role| role.as_str()).collect();
         serde::de::Error::custom(format!("unknown role {text:?}; the roles are {}", known.join(", ")))
     })
 }

@@ -33,6 +33,7 @@ pub(crate) fn right_name(right: Right) -> &'static str {
         Right::ReadKeys => "read keys",
         Right::ManageKeys => "manage keys",
         Right::ReadCluster => "read the cluster",
+        Right::CreateTenants => "create tenants",
         Right::ManageTenants => "manage tenants",
         Right::ManageCluster => "manage the cluster",
         Right::Audit => "read the audit log",

@@ -174,6 +174,7 @@ pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
         group: group_name(row.group),
         backoff: Some(options::backoff(&spec.options.backoff)),
         attempt_timeout: some_millis(spec.options.attempt_timeout),
+        fail_on_timeout: spec.options.fail_on_timeout,
         expires_in: some_millis(spec.options.expires_in),
         run_at: options::run_at(spec, time),
         unique: spec.unique().map(options::unique),

@@ -37,6 +37,7 @@ pub(crate) fn limit(rule: &LimitRule, summed: Option<LimitUse>) -> v1::Limit {
         concurrency: rule.concurrency,
         unlimited: rule.rate.is_none() && rule.concurrency == 0,
         note: rule.note.to_string(),
+        shared: selector.shared,
         r#use: summed.map(|sum| v1::LimitUse {
             names: sum.names,
             running: sum.running,

@@ -30,6 +30,7 @@ pub(crate) fn spec(spec: &JobSpec, with_payload: bool) -> v1::JobSpec {
         max_crashes: if_explicit(OptionSet::MAX_CRASHES, options.max_crashes),
         backoff: (!open.has(OptionSet::BACKOFF)).then(|| backoff(&options.backoff)),
         attempt_timeout: (!open.has(OptionSet::ATTEMPT_TIMEOUT)).then(|| millis(options.attempt_timeout)),
+        fail_on_timeout: (!open.has(OptionSet::FAIL_ON_TIMEOUT)).then_some(options.fail_on_timeout),
         expires_in: (options.expires_in != 0).then(|| millis(options.expires_in)),
         required_labels: pairs(&options.required_labels),
         preferred_labels: pairs(&options.preferred_labels),
@@ -134,6 +135,7 @@ pub(crate) fn defaults(defaults: &JobDefaults) -> Option<v1::JobDefaults> {
         unique_hold_for,
         on_conflict: defaults.on_conflict.map(on_conflict).unwrap_or_default().into(),
         retain_steps: defaults.retain_steps == Some(true),
+        fail_on_timeout: defaults.fail_on_timeout,
     })
 }
 

@@ -109,7 +109,7 @@ errors! {
     }
     LimitNotFound "LIMIT_NOT_FOUND" NotFound {
         LimitNotFound(rule: LimitSelector) =>
-            ("there is no limit for {} {:?} in tenants {:?}", rule.level.as_str(), rule.names, rule.tenants);
+            ("there is no {}limit for {} {:?} in tenants {:?}", if rule.shared { "shared " } else { "" }, rule.level.as_str(), rule.names, rule.tenants);
     }
     OrderNotHeld "ORDER_NOT_HELD" NotFound {
         OrderNotHeld { queue: Name, key: Name } => ("no dead job is blocking ordering key {key:?} in queue {queue:?}");

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use muster_core::{
-    Command, Feature, Grant, IdentityCommand, KeyId, KeyRow, Millis, Name, Reply, Right, Role, TenantId,
+    Command, Feature, Grant, IdentityCommand, KeyId, KeyRow, Millis, Name, Provisioning, Reply, Right, Role, TenantId,
 };
 use muster_proto::v1;
 use tokio::time::Instant;
@@ -33,6 +33,9 @@ impl Api {
         let name = validate::text("name", &request.name, WORKER_NAME_BYTES_MAX)?;
         let ttl = validate::span("ttl", request.ttl.as_ref(), TTL_MIN, TTL_MAX, 0)?;
         let grants = self.grants(&caller, &request.grants).await?;
+        let provisioning = self
+            .provisioning(&grants, request.provisioning, caller.deadline)
+            .await?;
         let now = self.raft().clock();
         let key = Key::mint();
         let row = KeyRow {
@@ -43,6 +46,7 @@ impl Api {
             created_at: now,
             expires_at: if ttl == 0 { 0 } else { now.saturating_add(ttl) },
             used_at: 0,
+            provisioning,
         };
         let command = IdentityCommand::CreateKey {
             id: row.id,
@@ -50,6 +54,7 @@ impl Api {
             name: row.name.clone(),
             grants: Arc::clone(&row.grants),
             expires_at: row.expires_at,
+            provisioning: row.provisioning.clone(),
         };
         AuditContext::set_target(self.owner_of(&row.grants), Some(id_text(row.id)));
         // Do not deduplicate by request id. A retry needs a new key, because the secret of the first key is not stored.
@@ -178,6 +183,30 @@ impl Api {
         }
     }
 
+    /// Validates the restrictions that a key with the role `provisioner` needs.
+    async fn provisioning(
+        &self,
+        grants: &[Grant],
+        given: Option<v1::Provisioning>,
+        deadline: Instant,
+    ) -> Result<Option<Box<Provisioning>>, Error> {
+        let Some(position) = grants.iter().position(|grant| grant.role == Role::Provisioner) else {
+            let allowed = "no value unless the role is provisioner";
+            validate::absent(&[("provisioning", given.is_some())], allowed)?;
+            return Ok(None);
+        };
+        if let Some(tenant) = grants[position].tenant {
+            let (field, given) = (format!("grants[{position}].tenant"), self.tenant_name(tenant));
+            return Err(Violation::new(Reason::OutOfRange, field, given, "* for the role provisioner").into());
+        }
+        let given = given.ok_or_else(|| validate::required("provisioning", "a prefix and a template tenant"))?;
+        let template = validate::name("provisioning.template", &given.template)?;
+        Ok(Some(Box::new(Provisioning {
+            prefix: validate::tenant_name("provisioning.prefix", &given.prefix)?,
+            template: self.tenant_id(&template, deadline).await?,
+        })))
+    }
+
     async fn granted_tenant(
         &self,
         caller: &Caller,
@@ -218,6 +247,10 @@ impl Api {
             created_at: time.of(row.created_at),
             expires_at: time.of(row.expires_at),
             used_at: time.of(row.used_at),
+            provisioning: row.provisioning.as_ref().map(|provisioning| v1::Provisioning {
+                prefix: provisioning.prefix.to_string(),
+                template: self.tenant_name(provisioning.template),
+            }),
         }
     }
 }
@@ -229,7 +262,7 @@ fn role(path: &str, number: i32) -> Result<Role, Violation> {
             Reason::EnumInvalid,
             path,
             number.to_string(),
-            "1 (viewer) to 8 (application)",
+            "1 (viewer) to 9 (provisioner)",
         )
     })
 }
@@ -253,5 +286,6 @@ fn wire_role(role: Role) -> v1::Role {
         Role::ClusterAdmin => v1::Role::ClusterAdmin,
         Role::Auditor => v1::Role::Auditor,
         Role::Application => v1::Role::Application,
+        Role::Provisioner => v1::Role::Provisioner,
     }
 }

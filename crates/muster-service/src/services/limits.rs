@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use muster_core::{Command, Core, LimitLevel, LimitSelector, LimitUse, LimiterView, Name, Reply, Right, TenantId};
+use muster_core::{
+    Command, Core, Feature, LimitLevel, LimitRule, LimitSelector, LimitUse, LimiterView, Name, Reply, Right, TenantId,
+};
 use muster_proto::v1;
 
 use crate::api::{Api, unexpected};
@@ -46,7 +48,13 @@ impl Api {
         caller: Caller,
         request: v1::DeleteLimitRequest,
     ) -> Result<v1::DeleteLimitResponse, Error> {
-        let selector = validate::selector(request.level, &request.tenants, &request.names, &caller.tenant)?;
+        let selector = validate::selector(
+            request.level,
+            &request.tenants,
+            &request.names,
+            &caller.tenant,
+            request.shared,
+        )?;
         check_may_change(&caller, &selector)?;
         AuditContext::set_target(owner(&selector), None);
         self.linearize(caller.deadline).await?;
@@ -71,24 +79,20 @@ impl Api {
         }
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
-        let mut rules = self.raft().read(Core::limits);
-        if !request.all_tenants {
-            rules.retain(|rule| Core::limit_concerns(&rule.selector, &caller.tenant));
-        }
-        let uses = self.limit_uses((!request.all_tenants).then_some(tenant));
         let sees_totals = caller.access.check_all(Right::Read).is_ok();
+        let mut rules = self.raft().read(Core::limits);
+        let spans_tenants = |rule: &LimitRule| request.all_tenants || (rule.selector.shared && sees_totals);
+        rules.retain(|rule| spans_tenants(rule) || Core::limit_concerns(&rule.selector, &caller.tenant));
+        let uses_if = |is_needed: bool, tenant| is_needed.then(|| self.limit_uses(tenant)).unwrap_or_default();
+        let totals = uses_if(rules.iter().any(spans_tenants), None);
+        let own = uses_if(!request.all_tenants, Some(tenant));
         let limits = rules.iter().map(|rule| {
             let is_visible = sees_totals || rule.selector.level != LimitLevel::Cluster;
-            let sum = uses
-                .get(&rule.selector)
-                .filter(|_| is_visible)
-                .copied()
-                .unwrap_or_default();
-            convert::limit(rule, Some(sum))
+            let sum = if spans_tenants(rule) { &totals } else { &own }.get(&rule.selector);
+            convert::limit(rule, Some(sum.filter(|_| is_visible).copied().unwrap_or_default()))
         });
-        Ok(v1::ListLimitsResponse {
-            limits: limits.collect(),
-        })
+        let (shared_limits, limits) = limits.partition(|limit| limit.shared);
+        Ok(v1::ListLimitsResponse { limits, shared_limits })
     }
 
     /// Sums the running and waiting jobs under each limit rule, holding the state lock only briefly so that applying
@@ -136,7 +140,38 @@ impl Api {
         } else {
             self.holders(level, tenant, &name, EXPLAINED_JOBS_MAX)
         };
-        Ok(explanation(&view, holders, self.time_of_day()))
+        Ok(v1::ExplainLimitResponse {
+            shared: self.explain_shared_limits(&caller, level, tenant, &name, &holders),
+            ..explanation(&view, holders, self.time_of_day())
+        })
+    }
+
+    /// Describes the shared limiters of a name. `holders` are the tenant's running jobs with that name.
+    fn explain_shared_limits(
+        &self,
+        caller: &Caller,
+        level: LimitLevel,
+        tenant: TenantId,
+        name: &Name,
+        holders: &[String],
+    ) -> Vec<v1::ExplainLimitResponse> {
+        let views_of =
+            |tenant| (self.raft()).read(|core| core.shared_limiters(level, tenant, name, EXPLAINED_JOBS_MAX));
+        let own = views_of(Some(tenant));
+        let shown = match caller.access.check_all(Right::Read) {
+            Ok(()) => views_of(None),
+            Err(_) => own.clone(),
+        };
+        let explain = |mut view: LimiterView| {
+            let own = own.iter().find(|own| own.rules == view.rules);
+            view.waiters = own.map(|own| own.waiters.clone()).unwrap_or_default();
+            explanation(
+                &view,
+                own.map(|_| holders.to_vec()).unwrap_or_default(),
+                self.time_of_day(),
+            )
+        };
+        shown.into_iter().map(explain).collect()
     }
 
     /// Returns the ids of up to `most` running jobs that count against the limit with this level and name.
@@ -164,7 +199,9 @@ impl Api {
     ) -> Result<v1::OpenLimitKeyResponse, Error> {
         let key = validate::limit_key("key", &request.key)?;
         let tenant = caller.tenant.clone();
-        self.propose_admin(Command::OpenKey { tenant, key }, caller).await?;
+        let shared = caller.access.check_all(Right::Operate).is_ok() && self.has(Feature::SharedLimits);
+        self.propose_admin(Command::OpenKey { tenant, key, shared }, caller)
+            .await?;
         Ok(v1::OpenLimitKeyResponse {})
     }
 
@@ -178,8 +215,12 @@ impl Api {
 }
 
 /// Checks that the caller may change a limit. A queue, kind or key limit in one tenant needs the `Limit` right in that
-/// tenant. A limit on a whole tenant, on several tenants or on the cluster needs that right in all tenants.
+/// tenant. A limit on a whole tenant, on several tenants or on the cluster needs that right in all tenants. Only a
+/// cluster administrator may change a shared limit.
 fn check_may_change(caller: &Caller, selector: &LimitSelector) -> Result<(), Error> {
+    if selector.shared {
+        return caller.access.check_all(Right::ManageTenants);
+    }
     let is_within = !matches!(selector.level, LimitLevel::Cluster | LimitLevel::Tenant);
     if is_within && !selector.tenants.contains('*') {
         return caller.access.check(Right::Limit, &selector.tenants);
@@ -214,5 +255,6 @@ fn explanation(view: &LimiterView, holders: Vec<String>, time: TimeOfDay) -> v1:
         holders,
         waiters: texts(&view.waiters),
         too_costly: texts(&view.too_costly),
+        shared: Vec::new(),
     }
 }

@@ -39,6 +39,7 @@ pub(crate) fn defaults(given: v1::JobDefaults) -> Result<JobDefaults, Violation>
             .then(|| unique::on_conflict("on_conflict", given.on_conflict))
             .transpose()?,
         retain_steps: given.retain_steps.then_some(true),
+        fail_on_timeout: given.fail_on_timeout,
     };
     defaults.check()?;
     Ok(defaults)
@@ -71,6 +72,7 @@ pub(super) fn explicit_options(job: &v1::JobSpec) -> OptionSet {
         .with(OptionSet::ATTEMPT_TIMEOUT, job.attempt_timeout.is_some())
         .with(OptionSet::EXPIRES_IN, job.expires_in.is_some())
         .with(OptionSet::PRIORITY, job.priority != 0)
+        .with(OptionSet::FAIL_ON_TIMEOUT, job.fail_on_timeout.is_some())
         .with(OptionSet::SLOTS, job.slots != 0)
         .with(OptionSet::UNIQUE_UNTIL, until)
         .with(

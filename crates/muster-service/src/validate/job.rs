@@ -157,6 +157,7 @@ fn plain_spec(job: v1::JobSpec, context: &mut Context) -> Result<JobSpec, Violat
         preferred_labels: field::labels("preferred_labels", job.preferred_labels)?,
         slots: field::or_default_if_zero(job.slots, 1),
         enqueued_by: context.enqueued_by.clone(),
+        fail_on_timeout: job.fail_on_timeout == Some(true),
     };
     options.check()?;
     let unique = unique::unique(job.unique)?;

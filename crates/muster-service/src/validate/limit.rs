@@ -27,7 +27,7 @@ pub(crate) fn limit(limit: Option<v1::Limit>, tenant: &Name) -> Result<LimitRule
 }
 
 fn rule(limit: &v1::Limit, tenant: &Name) -> Result<LimitRule, Violation> {
-    let selector = selector(limit.level, &limit.tenants, &limit.names, tenant)?;
+    let selector = selector(limit.level, &limit.tenants, &limit.names, tenant, limit.shared)?;
     let rate = limit.rate.as_ref().map(|rate| rate_limit("rate", rate)).transpose()?;
     let limits = rate.is_some() || limit.concurrency > 0;
     if limit.unlimited && limits {
@@ -53,7 +53,13 @@ fn rule(limit: &v1::Limit, tenant: &Name) -> Result<LimitRule, Violation> {
 
 /// Validates which limiters a limit rule applies to: its level, such as queue or kind, and its tenant and name
 /// patterns.
-pub(crate) fn selector(number: i32, tenants: &str, names: &str, tenant: &Name) -> Result<LimitSelector, Violation> {
+pub(crate) fn selector(
+    number: i32,
+    tenants: &str,
+    names: &str,
+    tenant: &Name,
+    shared: bool,
+) -> Result<LimitSelector, Violation> {
     let level = level("level", number)?;
     let whole = |path: &str, value: &str| match value {
         "" | "*" => Ok(Name::from("*")),
@@ -66,15 +72,26 @@ pub(crate) fn selector(number: i32, tenants: &str, names: &str, tenant: &Name) -
     };
     let tenants = match (level, tenants) {
         (LimitLevel::Cluster, given) => whole("tenants", given)?,
+        (_, "") if shared => "*".into(),
         (_, "") => tenant.clone(),
-        (_, given) => pattern("tenants", given, NAME_PATTERN_RULE, is_name)?,
+        (_, given) => tenant_pattern("tenants", given)?,
     };
     let names = match level {
         LimitLevel::Cluster | LimitLevel::Tenant => whole("names", names)?,
         LimitLevel::Queue | LimitLevel::Kind => pattern("names", names, NAME_PATTERN_RULE, is_name)?,
         LimitLevel::Key => pattern("names", names, KEY_PATTERN_RULE, is_key)?,
     };
-    Ok(LimitSelector { level, tenants, names })
+    Ok(LimitSelector {
+        level,
+        tenants,
+        names,
+        shared,
+    })
+}
+
+/// Validates a tenant's name, or a prefix followed by `*`.
+pub(crate) fn tenant_pattern(path: &str, given: &str) -> Result<Name, Violation> {
+    pattern(path, given, NAME_PATTERN_RULE, is_name)
 }
 
 /// Validates the level at which a limit applies: cluster, tenant, queue, kind or limit key.

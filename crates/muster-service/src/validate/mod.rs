@@ -25,8 +25,8 @@ pub(crate) use field::{
     within_bytes,
 };
 pub(crate) use job::{Context, job_spec, ordering_key, priority, states, template};
-pub(crate) use limit::{level, limit, limit_key, limiter_name, rate_limit, selector};
+pub(crate) use limit::{level, limit, limit_key, limiter_name, rate_limit, selector, tenant_pattern};
 pub(crate) use signal::{signal, start_job};
 pub(crate) use step::{StepChildren, amendments, function_step, new_steps};
-pub(crate) use tenant::{create_tenant, update_tenant};
+pub(crate) use tenant::{create_tenant, tenant_name, update_tenant};
 pub(crate) use worker::{abandoned, fetch, frame, hello, invalid_report, note, unary_report};

@@ -81,7 +81,7 @@ fn enqueue_rate(path: &str, rate: Option<&v1::RateLimit>) -> Result<Option<RateL
 }
 
 /// Validates the name of a new tenant, which must not be reserved.
-fn tenant_name(path: &str, value: &str) -> Result<Name, Violation> {
+pub(crate) fn tenant_name(path: &str, value: &str) -> Result<Name, Violation> {
     let name = field::name(path, value)?;
     if name.starts_with('_') {
         let allowed = "a name that does not start with _, which is reserved for system tenants";

@@ -375,6 +375,7 @@ fn outcome(outcome: Option<v1::attempt_report::Outcome>) -> Result<AttemptOutcom
                 1_000,
             )?,
             why: job_error(throttled.error),
+            shared: false,
         },
     })
 }

@@ -163,6 +163,17 @@ mod tests {
                     history.push(applied(21, running.to_vec()));
                 },
                 &|history| {
+                    // Two tenants run one job each under a shared limit of one.
+                    let Effect::Limit(mut rule) = limited(LimitLevel::Kind, "*", None, 1) else {
+                        return;
+                    };
+                    (rule.selector.tenants, rule.selector.shared) = ("*".into(), true);
+                    let other = accepted_as(id(10), |job| job.tenant = "other".into());
+                    history.push(applied(20, vec![Effect::Limit(rule), accepted(id(9), 0), other]));
+                    let running = [id(9), id(10)].map(|job| entered(job, JobState::Running));
+                    history.push(applied(21, running.to_vec()));
+                },
+                &|history| {
                     // A deleted rule must not override the remaining rule.
                     let wide = limited(LimitLevel::Kind, "*", None, 1);
                     let narrow = limited(LimitLevel::Kind, "send", None, 0);

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use crate::check::Findings;
 use crate::check::rules::{ExternalLimiter, Limiter, Rules, StableRules, limiters};
 use crate::facts::{Facts, Fast, Stamp};
-use crate::history::{Effect, Id, LimitLevel, Name, RateLimit};
+use crate::history::{Effect, Id, LimitLevel, LimitRule, Name, RateLimit};
 
 /// A token bucket. Time is measured in units of 1/`scale` milliseconds, and the level in units of 1/(`period` ×
 /// `scale`) tokens.
@@ -125,7 +125,9 @@ fn check_against_log(facts: &Facts, findings: &mut Findings) {
                 Effect::Granted { job, .. } => {
                     let Some(own) = jobs.get(job) else { continue };
                     for (limiter, cost) in own {
-                        if limiter.level == LimitLevel::Key {
+                        let limits = |rule: &LimitRule| rule.rate.is_some() || rule.concurrency > 0;
+                        let applies = !limiter.tenant.is_empty() || rules.of(limiter).is_some_and(limits);
+                        if limiter.level == LimitLevel::Key && applies {
                             let key = (limiter.tenant.clone(), limiter.name.clone());
                             let until = throttled.get(&key).copied().unwrap_or(0);
                             findings.count_checked(1);

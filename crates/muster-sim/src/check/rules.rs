@@ -13,8 +13,12 @@ fn rank(pattern: &str, name: &str) -> Option<usize> {
     }
 }
 
+/// The tenant of a shared limiter. The workloads share limits only between all tenants.
+const SHARED: &str = "";
+
 fn rank_of(selector: &LimitSelector, level: LimitLevel, tenant: &str, name: &str) -> Option<(usize, usize)> {
-    if selector.level != level {
+    let is_shared = level != LimitLevel::Cluster && tenant == SHARED;
+    if (selector.level, selector.shared) != (level, is_shared) {
         return None;
     }
     rank(&selector.tenants, tenant).zip(rank(&selector.names, name))
@@ -30,7 +34,7 @@ pub(super) struct Limiter {
 
 /// Returns the limiters that apply to a job, each with the number of tokens that a start costs.
 pub(super) fn limiters(job: &AcceptedJob) -> Vec<(Limiter, u32)> {
-    let none: Name = "".into();
+    let none: Name = SHARED.into();
     let at = |level, tenant: &Name, name: &Name| Limiter {
         level,
         tenant: tenant.clone(),
@@ -45,6 +49,9 @@ pub(super) fn limiters(job: &AcceptedJob) -> Vec<(Limiter, u32)> {
     ];
     let keys = job.claims.limit_keys.iter();
     all.extend(keys.map(|(key, cost)| (at(LimitLevel::Key, &job.tenant, key), *cost)));
+    for own in 2..all.len() {
+        all.push((at(all[own].0.level, &none, &all[own].0.name), all[own].1));
+    }
     all
 }
 
@@ -130,7 +137,7 @@ impl<'f> StableRules<'f> {
     pub(super) fn new(facts: &'f Facts) -> Self {
         Self {
             facts,
-            none: facts.name_numbers.find("").unwrap_or(NameNo::MAX),
+            none: facts.name_numbers.find(SHARED).unwrap_or(NameNo::MAX),
             known: HashMap::default(),
         }
     }
@@ -151,6 +158,9 @@ impl<'f> StableRules<'f> {
             keys.iter()
                 .map(|(key, cost)| (at(LimitLevel::Key, ask.tenant, *key), *cost)),
         );
+        for own in 2..all.len() {
+            all.push((at(all[own].0.level, none, all[own].0.name), all[own].1));
+        }
         all
     }
 

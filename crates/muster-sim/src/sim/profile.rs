@@ -2,7 +2,7 @@
 
 use muster_core::LimitLevel;
 
-use crate::workload::{Action, DURABLE, Kind, Profile, Rng, Selector};
+use crate::workload::{Action, DURABLE, Kind, Profile, Rng, SHARED, Selector};
 
 pub(crate) const TENANTS: [&str; 4] = ["default", "acme", "umbra", "zeta"];
 pub(crate) const QUEUES: [&str; 3] = ["mail", "media", "index"];
@@ -10,13 +10,16 @@ pub(crate) const KINDS: [&str; 4] = ["resize", "send", "scan", DURABLE];
 
 /// The level, tenant pattern and name pattern of each limit rule that the simulated workload can set. The first
 /// [`INITIAL_LIMITS`] rules exist from the start.
-const LIMITS: [Selector; 14] = [
+const LIMITS: [Selector; 17] = [
     (LimitLevel::Tenant, "acme", "*"),
     (LimitLevel::Tenant, "umbra", "*"),
     (LimitLevel::Key, "*", "*"),
     (LimitLevel::Key, "*", "api*"),
     (LimitLevel::Queue, "zeta", "mail"),
     (LimitLevel::Kind, "*", "s*"),
+    (LimitLevel::Key, SHARED, "api*"),
+    (LimitLevel::Queue, SHARED, "media"),
+    (LimitLevel::Kind, SHARED, "s*"),
     (LimitLevel::Cluster, "*", "*"),
     (LimitLevel::Tenant, "*", "*"),
     (LimitLevel::Tenant, "z*", "*"),
@@ -26,7 +29,7 @@ const LIMITS: [Selector; 14] = [
     (LimitLevel::Key, "default", "api*"),
     (LimitLevel::Key, "umbra", "disk"),
 ];
-const INITIAL_LIMITS: usize = 6;
+const INITIAL_LIMITS: usize = 7;
 
 /// Defines a job kind for the simulated workload. Simulated workers derive the outcome of an attempt from its fencing
 /// token, so kinds other than [`DURABLE`] differ only in their timeouts.

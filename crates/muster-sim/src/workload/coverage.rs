@@ -85,6 +85,10 @@ const EFFECTS: &[(&str, Caused)] = &[
     ("step", |it| matches!(it, Effect::StepKept { .. })),
     ("isolated suspect", |it| matches!(it, Effect::Isolated { .. })),
     ("confirmed start", |it| matches!(it, Effect::StartConfirmed { .. })),
+    (
+        "shared limit",
+        |it| matches!(it, Effect::Limit(rule) if rule.selector.shared),
+    ),
     ("tenant suspension", |it| {
         matches!(it, Effect::Suspended { suspended: true, .. })
     }),

@@ -22,7 +22,7 @@ pub use crate::workload::action::{Action, Target, args};
 pub use crate::workload::coverage::{Coverage, coverage};
 pub use crate::workload::durable::{DURABLE, Join, Stage, Wait};
 pub use crate::workload::jobs::{COST_MAX, LABEL};
-pub use crate::workload::profile::{Kind, Profile, Selector};
+pub use crate::workload::profile::{Kind, Profile, SHARED, Selector};
 pub use crate::workload::rng::Rng;
 pub(crate) use crate::workload::rng::mix;
 pub use crate::workload::rollouts::BUILDS;

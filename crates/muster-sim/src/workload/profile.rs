@@ -9,6 +9,9 @@ use crate::workload::Action;
 /// The level of a limit rule, its tenant pattern and its name pattern.
 pub type Selector = (LimitLevel, &'static str, &'static str);
 
+/// The tenant pattern of a [`Selector`] for a limit that all tenants share.
+pub const SHARED: &str = "shared";
+
 /// The names and scale that adapt the test workload to a cluster and its workers. A profile cannot disable an
 /// operation.
 pub struct Profile {

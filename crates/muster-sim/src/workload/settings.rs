@@ -5,7 +5,7 @@ use muster_core::{
     SetDefaults, TenantSettings,
 };
 
-use crate::workload::{Action, COST_MAX, Profile, Rng, Selector};
+use crate::workload::{Action, COST_MAX, Profile, Rng, SHARED, Selector};
 
 impl Profile {
     /// Returns a call that replaces all settings of a tenant with random values.
@@ -106,6 +106,7 @@ impl Profile {
         // Limits with a wide scope are higher, or they would hide all other limits.
         let scope = match chosen.0 {
             LimitLevel::Cluster => 6,
+            _ if chosen.1 == SHARED => 2,
             LimitLevel::Tenant | LimitLevel::Kind => 2,
             LimitLevel::Queue | LimitLevel::Key => 1,
         };
@@ -130,7 +131,8 @@ impl Profile {
 fn selector((level, tenants, names): Selector) -> LimitSelector {
     LimitSelector {
         level,
-        tenants: tenants.into(),
+        tenants: if tenants == SHARED { "*" } else { tenants }.into(),
+        shared: tenants == SHARED,
         names: names.into(),
     }
 }

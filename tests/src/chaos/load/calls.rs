@@ -129,7 +129,10 @@ impl Producer {
                     _ => client.set_kind_defaults(&command.name, &set, &clear).await,
                 })
             }
-            Action::SetLimit(rule) => done(self.cluster.set_limit(&convert::limit(rule)).await),
+            Action::SetLimit(rule) => done(convert::set_limit(&self.cluster, rule).await),
+            Action::DeleteLimit(selector) if selector.shared => {
+                done(self.cluster.delete_shared_limit(&convert::selector(selector)).await)
+            }
             Action::DeleteLimit(selector) => done(self.cluster.delete_limit(&convert::selector(selector)).await),
             Action::ReleaseOrder { tenant, queue, key } => done(self.client(tenant).release_order(queue, key).await),
             Action::Purge { tenant, queue, states } => {

@@ -280,8 +280,12 @@ pub(super) fn selector(selector: &muster_core::LimitSelector) -> LimitSelector {
     LimitSelector::new(level, names).of_tenants(tenants)
 }
 
-pub(super) fn limit(rule: &muster_core::LimitRule) -> Limit {
+pub(super) async fn set_limit(client: &muster_client::Client, rule: &muster_core::LimitRule) -> Result<(), Error> {
     let mut limit = Limit::new(selector(&rule.selector)).concurrency(rule.concurrency);
     limit.rate = rule.rate.map(rate);
-    limit
+    if rule.selector.shared {
+        client.set_shared_limit(&limit).await.map(drop)
+    } else {
+        client.set_limit(&limit).await.map(drop)
+    }
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use muster_core::LimitLevel;
-use muster_sim::workload::{DURABLE, Kind, Profile};
+use muster_sim::workload::{DURABLE, Kind, Profile, SHARED};
 
 use super::tenants::API;
 
@@ -58,6 +58,7 @@ pub(crate) static PROFILE: Profile = Profile {
         (LimitLevel::Queue, "*", "q1"),
         (LimitLevel::Queue, "narrow", "q2"),
         (LimitLevel::Kind, "*", "flaky"),
+        (LimitLevel::Queue, SHARED, "q2"),
     ],
     ordering_keys: &["order-0", "order-1", "order-2", "order-3", "order-4", "order-5"],
     // Workers are killed often, so only a few jobs come close enough to their limit to be isolated.

@@ -6,6 +6,7 @@ use muster_client::{Error, JobState, NewTenant, PriorityOrder, Quota, RateLimit,
 use muster_sim::history::{
     Answer, LimitLevel as Level, LimitRule, LimitSelector as Selector, Operation, OperationKind, RateLimit as Rate,
 };
+use muster_sim::workload::SHARED;
 
 use crate::chaos::world::World;
 
@@ -55,13 +56,15 @@ pub(crate) const API: &str = "api";
 type Rule = (Level, &'static str, &'static str, Option<(u32, u32)>, u32);
 
 /// The rate and concurrency limits that apply unchanged throughout a chaos run.
-const RULES: [Rule; 6] = [
+const RULES: [Rule; 8] = [
     (Level::Cluster, "", "", Some((900, 300)), 0),
     (Level::Tenant, "narrow", "", None, 24),
     (Level::Tenant, "slow", "", Some((60, 30)), 0),
     (Level::Kind, "*", "stuck", None, 4),
     (Level::Key, "*", "account:*", None, 2),
     (Level::Key, "*", API, Some((40, 12)), 0),
+    (Level::Key, SHARED, API, Some((80, 24)), 0),
+    (Level::Key, SHARED, "account:*", None, 3),
 ];
 
 /// Creates the tenants and schedules, and sets all rules. If a retry after an unknown outcome finds that the tenant
@@ -100,8 +103,7 @@ pub(crate) async fn create(world: &World) -> Result<(), Error> {
     for rule in &RULES {
         loop {
             let call = process.invoke(Operation::SetLimit(recorded(rule)));
-            let result = client
-                .set_limit(&super::convert::limit(&recorded(rule)))
+            let result = super::convert::set_limit(&client, &recorded(rule))
                 .await
                 .map(|_| Answer::Done);
             if world.settle(OperationKind::SetLimit, call, None, result) {
@@ -123,12 +125,19 @@ pub(crate) async fn create(world: &World) -> Result<(), Error> {
 
 /// Converts a rate or concurrency limit to the type used in a run's recorded history.
 fn recorded((level, tenants, names, rate, concurrency): &Rule) -> LimitRule {
-    let or_wildcard = |pattern: &str| if pattern.is_empty() { "*".into() } else { pattern.into() };
+    let or_wildcard = |pattern: &str| {
+        if pattern.is_empty() || pattern == SHARED {
+            "*".into()
+        } else {
+            pattern.into()
+        }
+    };
     LimitRule {
         selector: Selector {
             level: *level,
             tenants: or_wildcard(tenants),
             names: or_wildcard(names),
+            shared: *tenants == SHARED,
         },
         rate: rate.map(|(count, burst)| Rate {
             count,

@@ -2,30 +2,38 @@
 //! stop.
 
 use std::fmt::Write as _;
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use futures::future::join_all;
-use muster_client::{CancelOutcome, Cancelled, JobId, JobInfo, JobState, LimitLevel, ListJobs};
+use muster_client::{CancelOutcome, Cancelled, Client, JobId, JobInfo, JobSearch, JobState, LimitLevel, ListJobs};
 use serde_json::{Value, json};
 
 use crate::commands::jobs::live;
 use crate::commands::jobs::wait;
-use crate::commands::{Run, names};
+use crate::commands::{Run, across, names};
 use crate::failure::Failure;
 use crate::input::job_filter::JobFilter;
 use crate::input::parse;
-use crate::output::human;
+use crate::input::tenant_pattern::TenantPattern;
+use crate::output::{human, json};
+
+const ACTION: &str = "cancel jobs by filter";
+/// The difference between this machine's clock and the cluster's that the command to undo a cancellation allows for.
+const CLOCK_MARGIN: Duration = Duration::from_millis(250);
 
 /// Which jobs to cancel, and how.
 #[derive(Args, Debug)]
 pub struct CancelArgs {
     /// Job ids
     #[arg(required_unless_present_any = JobFilter::ARGS)]
-    #[arg(conflicts_with_all = JobFilter::ARGS)]
+    #[arg(conflicts_with_all = JobFilter::ARGS, conflicts_with = "tenants")]
     ids: Vec<JobId>,
     #[command(flatten)]
     filter: JobFilter,
+    #[command(flatten)]
+    tenants: TenantPattern,
     /// Revoke the leases of running jobs after this grace period, e.g. 10s [default: the setting of their kind or queue, otherwise never]
     #[arg(long, value_parser = parse::duration)]
     grace: Option<Duration>,
@@ -68,17 +76,38 @@ pub(crate) async fn run(run: &Run, args: CancelArgs) -> Result<(), Failure> {
     }
     let mut filter = args.filter.search();
     filter.states = live(filter.states);
-    let mut done = Cancelled::default();
-    let result = match filter.states.is_empty() {
-        true => Ok(()),
-        false if args.dry_run => run.client.count_cancel(&filter).await.map(|counted| done = counted),
-        false => run.client.cancel_where(&filter, args.grace, &mut done).await,
+    let started_at = SystemTime::now();
+    // The totals include the jobs of tenants in which the cancellation failed halfway.
+    let (cancelled, running) = (AtomicU64::new(0), AtomicU64::new(0));
+    let cancel = async |client: Client| {
+        let mut done = Cancelled::default();
+        let result = match filter.states.is_empty() {
+            true => Ok(()),
+            false if args.dry_run => client.count_cancel(&filter).await.map(|counted| done = counted),
+            false => client.cancel_where(&filter, args.grace, &mut done).await,
+        };
+        cancelled.fetch_add(done.cancelled, Relaxed);
+        running.fetch_add(done.running, Relaxed);
+        result.map(|()| done.cancelled + done.running)
     };
+    let (mut value, mut location) = (json!({}), String::new());
+    let result = if let Some(pattern) = args.tenants.get() {
+        let mut results = across::each(run, ACTION, pattern, cancel).await?;
+        let affected = results.affected(|jobs| *jobs);
+        value = json!({ "tenant_count": affected, "remaining_tenants": results.remaining });
+        location = across::in_tenants(affected);
+        results.check(ACTION)
+    } else {
+        let result = cancel(run.client.clone()).await;
+        result.map(drop).map_err(|error| Failure::idempotent(ACTION, error))
+    };
+    let mut done = Cancelled::default();
+    (done.cancelled, done.running) = (cancelled.into_inner(), running.into_inner());
     let (finished, running) = (human::count(done.cancelled), human::count(done.running));
     let mut text = if args.dry_run {
-        format!("{finished} job(s) would be cancelled")
+        format!("{finished} job(s){location} would be cancelled")
     } else {
-        format!("{finished} job(s) cancelled")
+        format!("{finished} job(s){location} cancelled")
     };
     if done.running > 0 {
         let action_text = if args.dry_run {
@@ -88,12 +117,17 @@ pub(crate) async fn run(run: &Run, args: CancelArgs) -> Result<(), Failure> {
         };
         let _ = write!(text, "; {running} running job(s) {action_text}");
     }
-    let mut value = json!({ "cancelled": done.cancelled, "running": done.running });
+    (value["cancelled"], value["running"]) = (done.cancelled.into(), done.running.into());
     if args.dry_run {
         value["dry_run"] = true.into();
     }
     run.output.text(value, &text);
-    if result.is_ok() && done.cancelled + done.running == 0 {
+    if done.cancelled + done.running > 0 {
+        if !args.dry_run {
+            let command = undo_command(run, &filter, args.tenants.get(), started_at, done.running > 0);
+            run.output.remark(&format!("to undo this: {command}"));
+        }
+    } else if result.is_ok() && args.tenants.get().is_none() {
         let filter = ListJobs {
             queue: filter.queue,
             kind: filter.kind,
@@ -101,7 +135,37 @@ pub(crate) async fn run(run: &Run, args: CancelArgs) -> Result<(), Failure> {
         };
         names::suggest_similar(run, &filter).await;
     }
-    result.map_err(|error| Failure::new("cancel jobs by filter", error).if_unknown("it is safe to retry the command"))
+    result
+}
+
+/// Returns the command that redrives the jobs of a cancellation that has just finished. Running jobs finish later, so
+/// the period has no end if there were any.
+fn undo_command(
+    run: &Run,
+    filter: &JobSearch,
+    tenants: Option<&str>,
+    started_at: SystemTime,
+    has_running: bool,
+) -> String {
+    let end = (!has_running).then(|| SystemTime::now() + CLOCK_MARGIN);
+    let own = tenants.is_none() && !run.client.leaves_tenant_open();
+    let options = [
+        ("tenant", own.then(|| run.client.tenant().to_owned())),
+        ("tenants", tenants.map(str::to_owned)),
+        ("queue", filter.queue.clone()),
+        ("kind", filter.kind.clone()),
+        ("tag", filter.tag.clone()),
+        ("correlation-id", filter.correlation_id.clone()),
+        ("ended-after", json::rfc3339(started_at - CLOCK_MARGIN)),
+        ("ended-before", end.and_then(json::rfc3339)),
+    ];
+    let mut command = "muster job redrive --state cancelled".to_owned();
+    for (name, value) in options {
+        if let Some(value) = value {
+            let _ = write!(command, " --{name}='{}'", value.replace('\'', r"'\''"));
+        }
+    }
+    command
 }
 
 /// Cancels each job by id, continuing after errors, and then returns the first failure.

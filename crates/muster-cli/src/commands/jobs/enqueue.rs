@@ -70,6 +70,9 @@ pub struct EnqueueArgs {
     /// Expire the job if it does not start within this time of becoming available [default: never]
     #[arg(long, value_parser = parse::duration)]
     expires_in: Option<Duration>,
+    /// Make the job dead when an attempt times out, instead of retrying it [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    fail_on_timeout: Option<bool>,
     /// End an attempt if its worker sends no heartbeat for this long [default: never]
     #[arg(long, value_parser = parse::duration)]
     heartbeat_timeout: Option<Duration>,
@@ -268,6 +271,9 @@ fn add_options(options: Enqueue, args: EnqueueArgs) -> Enqueue {
     }
     if let Some(after) = args.expires_in {
         options = options.expires_in(after);
+    }
+    if let Some(fails) = args.fail_on_timeout {
+        options = options.fail_on_timeout(fails);
     }
     if let Some(timeout) = args.heartbeat_timeout {
         options = options.heartbeat_timeout(timeout);

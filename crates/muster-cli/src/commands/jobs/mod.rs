@@ -22,8 +22,9 @@ use self::enqueue::{EnqueueArgs, enqueue};
 use crate::commands::{Run, Stale, debug, names, watch_token};
 use crate::exit;
 use crate::failure::Failure;
-use crate::input::job_filter::JobFilter;
+use crate::input::job_filter::{FinishTime, JobFilter};
 use crate::input::parse;
+use crate::input::tenant_pattern::TenantPattern;
 use crate::output::human;
 use crate::output::json::Json;
 use crate::views::jobs;
@@ -201,14 +202,15 @@ impl Which {
 
 /// Jobs that finished unsuccessfully, selected by id or filter.
 #[derive(Args, Debug)]
-#[group(required = true, multiple = true, args = ["id", "new_id", "from_step"], args = JobFilter::ARGS, arg = "limit")]
+#[group(required = true, multiple = true, args = ["id", "new_id", "from_step"], args = JobFilter::ARGS, args = FinishTime::ARGS, arg = "limit")]
 #[command(mut_arg("state", |arg| {
     arg.help("Select jobs in any of these states: dead, cancelled, expired [default: dead]")
         .value_parser(parse::redrivable_state)
 }))]
 pub struct Dead {
     /// Job id
-    #[arg(conflicts_with_all = JobFilter::ARGS, conflicts_with = "limit")]
+    #[arg(conflicts_with_all = JobFilter::ARGS, conflicts_with_all = FinishTime::ARGS)]
+    #[arg(conflicts_with_all = ["limit", "tenants", "rate", "dry_run", "no_wait"])]
     pub(super) id: Option<JobId>,
     /// Id for the new job; required only to redrive the same job a second time
     #[arg(long, requires = "id")]
@@ -226,6 +228,19 @@ pub struct Dead {
     /// Redrive at most this many: the newest jobs without an ordering key, then the earliest with one
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) limit: Option<u64>,
+    #[command(flatten)]
+    pub(super) finished: FinishTime,
+    #[command(flatten)]
+    pub(super) tenants: TenantPattern,
+    /// Maximum redrive rate, e.g. 50/s or 600/m [default: unlimited]
+    #[arg(long, value_parser = parse::rate)]
+    pub(super) rate: Option<muster_client::RateLimit>,
+    /// Only count the matching jobs
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Return as soon as the redrive has started
+    #[arg(long)]
+    pub(super) no_wait: bool,
 }
 
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {

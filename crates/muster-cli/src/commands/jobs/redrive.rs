@@ -48,7 +48,8 @@ async fn by_id(run: &Run, id: JobId, which: &Dead) -> Result<(), Failure> {
 async fn by_filter(run: &Run, which: Dead) -> Result<(), Failure> {
     const ACTION: &str = "redrive jobs by filter";
     let failed = |error| Failure::new(ACTION, error).if_unknown("it is safe to retry the command");
-    let mut jobs = which.filter.search();
+    let (mut jobs, tenants) = (which.filter.search(), which.tenants.get());
+    which.finished.restrict(&mut jobs);
     if jobs.states.is_empty() {
         jobs.states = vec![JobState::Dead];
     }
@@ -60,15 +61,35 @@ async fn by_filter(run: &Run, which: Dead) -> Result<(), Failure> {
     let client = &run.client;
     let mut remaining = jobs.clone();
     remaining.not_redriven = true;
-    let (all, left) =
-        futures::try_join!(client.count_history(&jobs), client.count_history(&remaining)).map_err(failed)?;
-    let before = all.saturating_sub(left);
+    let (all, left) = futures::try_join!(
+        dead::count_jobs(run, &jobs, tenants),
+        dead::count_jobs(run, &remaining, tenants)
+    )?;
+    let before = all.jobs.saturating_sub(left.jobs);
+    let left = left.at_most(which.limit);
+    if which.dry_run {
+        dead::report_dry_run(run, left);
+        return Ok(());
+    }
     let redrive = NewRedrive {
         jobs,
+        rate: which.rate,
         limit: which.limit.unwrap_or_default(),
         ..NewRedrive::default()
     };
-    let id = dead::start(run, &redrive, which.keep_steps).await.map_err(failed)?;
+    let id = dead::start(run, &redrive, which.keep_steps, tenants)
+        .await
+        .map_err(failed)?;
+    if which.no_wait {
+        let started = dead::find(run, &id).await?;
+        run.output.text(dead::redrive_json(&started), &dead::summary(&started));
+        return Ok(());
+    }
+    if which.rate.is_some() || tenants.is_some() {
+        run.output.remark(&format!(
+            "redrive {id} started; it continues if you interrupt this command"
+        ));
+    }
     let mut done = dead::follow(run, &id, run.global.deadline()).await?;
     let stopped = |why| format!("{why}; the redrive was stopped, so run the command again for the remaining jobs");
     let blocked = done.ended_at.is_none().then(|| stopped(&done.waits));
@@ -80,16 +101,20 @@ async fn by_filter(run: &Run, which: Dead) -> Result<(), Failure> {
     if before > 0 {
         let _ = write!(text, "; {} had already been redriven", human::count(before));
     }
-    let value = json!({
+    if let Some(remaining) = dead::remaining_tenants(&done) {
+        let _ = write!(text, "; {remaining}");
+    }
+    let mut value = json!({
         "redriven": done.revived,
         "redriven_before": before,
         "not_redriven": done.not_revived,
         "skipped": done.skipped(),
     });
+    dead::add_tenants(&mut value, &done);
     run.output.text(value, &text);
     dead::report_skipped(run, &done);
-    dead::report_missing(run, &done, which.limit.map_or(left, |limit| left.min(limit)));
-    if all == 0 {
+    dead::report_missing(run, &done, left.jobs);
+    if all.jobs == 0 && tenants.is_none() {
         names::suggest_similar(run, &named).await;
     }
     blocked.map_or(Ok(()), |why| Err(Failure::local(ACTION, why, exit::FAILED)))

@@ -1,19 +1,20 @@
 //! `muster job replay …`: runs finished jobs again as new jobs, even if they succeeded.
 
 use std::io::IsTerminal;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use clap::Args;
 use muster_client::proto::{ReplayJobsRequest, Replayed};
-use muster_client::{JobId, JobSearch, JobState, Origin, RateLimit};
+use muster_client::{Client, JobId, JobSearch, JobState, Origin, RateLimit};
 use serde_json::{Value, json};
 
-use crate::commands::{Run, dead};
+use crate::commands::{Run, across, dead};
 use crate::exit;
 use crate::failure::Failure;
 use crate::input::global::Format;
-use crate::input::job_filter::JobFilter;
+use crate::input::job_filter::{FinishTime, JobFilter};
 use crate::input::parse;
+use crate::input::tenant_pattern::TenantPattern;
 use crate::output::human;
 use crate::output::message::optional;
 
@@ -24,6 +25,8 @@ const ACTION: &str = "replay the jobs";
 pub struct ReplayArgs {
     #[command(flatten)]
     selection: Selection,
+    #[command(flatten)]
+    tenants: TenantPattern,
     /// Maximum replay rate, e.g. 50/s or 600/m [default: unlimited]
     #[arg(long, value_parser = parse::rate, conflicts_with = "ids")]
     rate: Option<RateLimit>,
@@ -54,7 +57,7 @@ const HISTORY_ARGS: [&str; 5] = ["group", "batch", "origin", "ended_after", "end
 }))]
 struct Selection {
     /// Ids of up to 100 finished jobs
-    #[arg(conflicts_with_all = JobFilter::ARGS, conflicts_with_all = HISTORY_ARGS)]
+    #[arg(conflicts_with_all = JobFilter::ARGS, conflicts_with_all = HISTORY_ARGS, conflicts_with = "tenants")]
     ids: Vec<JobId>,
     #[command(flatten)]
     filter: JobFilter,
@@ -67,19 +70,15 @@ struct Selection {
     /// Select jobs with this origin; `api` leaves out earlier replays
     #[arg(long)]
     origin: Option<Origin>,
-    /// Select jobs that finished at or after this time: a timestamp such as 2026-01-31T08:00:00Z, or an age such as 2h
-    #[arg(long, value_parser = parse::past)]
-    ended_after: Option<SystemTime>,
-    /// Select jobs that finished before this time: a timestamp or an age
-    #[arg(long, value_parser = parse::past)]
-    ended_before: Option<SystemTime>,
+    #[command(flatten)]
+    finished: FinishTime,
 }
 
 impl Selection {
     fn into_search(self) -> JobSearch {
         let mut search = self.filter.search();
         (search.group, search.batch, search.origin) = (self.group, self.batch, self.origin);
-        (search.ended_from, search.ended_before) = (self.ended_after, self.ended_before);
+        self.finished.restrict(&mut search);
         if search.group.is_some() && search.states.is_empty() {
             search.states.push(JobState::Dead);
         }
@@ -91,16 +90,24 @@ pub(super) async fn run(run: &Run, args: ReplayArgs) -> Result<(), Failure> {
     if !args.selection.ids.is_empty() {
         return by_id(run, &args.selection.ids).await;
     }
-    let plan = run.client.plan_replay(&args.selection.into_search()).await;
-    let mut plan = plan.map_err(|error| Failure::new("count the jobs to replay", error))?;
-    plan.include_older = args.include_older;
-    let jobs = args.limit.map_or(plan.jobs, |limit| plan.jobs.min(limit));
+    let (search, action) = (args.selection.into_search(), "count the jobs to replay");
+    let plan = run.client.plan_replay(&search).await;
+    let mut plan = plan.map_err(|error| Failure::new(action, error))?;
+    (plan.include_older, plan.tenants) = (args.include_older, args.tenants.tenants);
+    let planned = async |client: Client| match plan.tenants {
+        Some(_) => Ok(client.plan_replay(&search).await?.jobs),
+        None => Ok(plan.jobs),
+    };
+    let count = across::count(run, action, plan.tenants.as_deref(), planned)
+        .await?
+        .at_most(args.limit);
+    let jobs = count.jobs;
     if args.dry_run || jobs == 0 {
         let text = match jobs {
             0 => "no finished job matches the filter".to_owned(),
-            jobs => format!("up to {} job(s) would be replayed", human::count(jobs)),
+            _ => format!("up to {} would be replayed", count.text()),
         };
-        run.output.text(json!({ "jobs": jobs, "replayed": false }), &text);
+        run.output.text(count.dry_run_json("replayed"), &text);
         return Ok(());
     }
     if !args.yes {

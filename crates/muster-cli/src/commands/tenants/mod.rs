@@ -26,7 +26,12 @@ pub enum Verb {
         name: String,
         #[command(flatten)]
         settings: Settings,
+        /// Succeed without a change if the tenant already exists
+        #[arg(long)]
+        if_missing: bool,
     },
+    /// List the pauses and default job options that apply to all tenants that match a pattern
+    Patterns,
     /// List all tenants, largest first
     List {
         /// The column by which to sort the table
@@ -179,7 +184,12 @@ async fn set_schedule_quota(run: &Run, tenant: &str, quota: Option<u32>) -> Resu
 pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
     match verb {
         Verb::HistoryQuota { name, size } => return super::usage::history_quota(run, &name, size).await,
-        Verb::Create { name, settings } => {
+        Verb::Patterns => return super::patterns::list(run).await,
+        Verb::Create {
+            name,
+            settings,
+            if_missing,
+        } => {
             let action = format!("create tenant {name:?}");
             let (created, schedules_max) = (name.clone(), settings.schedules_max);
             let tenant = NewTenant {
@@ -194,7 +204,14 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 priority_order: settings.priority_order,
                 guaranteed_slots: settings.guaranteed_slots.unwrap_or(0),
             };
-            let tenant = run.client.create_tenant(tenant).await.map_err(|error| {
+            let result = run.client.create_tenant(tenant).await;
+            let reason = result.as_ref().err().and_then(muster_client::Error::reason);
+            if if_missing && reason.is_some_and(|reason| reason.reason == "TENANT_EXISTS") {
+                let value = serde_json::json!({ "name": created, "existed": true });
+                run.output.text(value, &format!("tenant {created} already exists"));
+                return Ok(());
+            }
+            let tenant = result.map_err(|error| {
                 Failure::new(action, error).if_unknown(
                     "retry the command; if it reports that the tenant already exists, the first call succeeded",
                 )

@@ -216,7 +216,8 @@ fn line(reason: &WaitReason, explained: &JobExplanation, bounds: LowerBounds, no
             };
             format!("{level} {name}, which is paused{note}; to resume it: muster {level} resume {name}")
         }
-        WaitReason::Limit(wait) => limit(wait, now),
+        WaitReason::Limit(wait) => limit("limit", wait, now),
+        WaitReason::SharedLimit(wait) => limit("shared limit", wait, now),
         WaitReason::UniqueKey(wait) => unique::wait(wait, now),
         WaitReason::Event { wait, until } => events::missing(wait, *until, now),
         WaitReason::Steps(wait) => steps::wait(wait, now),
@@ -324,17 +325,17 @@ fn jobs_with_labels(job: &JobInfo) -> String {
     }
 }
 
-fn limit(wait: &LimitWait, now: SystemTime) -> String {
+fn limit(noun: &str, wait: &LimitWait, now: SystemTime) -> String {
     let level = wait.level;
     let named = if wait.name.is_empty() {
-        format!("the limit of the {level}")
+        format!("the {noun} of the {level}")
     } else {
-        format!("the limit of {level} {}", wait.name)
+        format!("the {noun} of {level} {}", wait.name)
     };
     let opens = human::relative(wait.opens_at, now);
     let how = match wait.cause {
         // The count is withheld from callers that may not read all tenants.
-        LimitCause::Full if wait.running == 0 && wait.level == muster_client::LimitLevel::Cluster => "full".to_owned(),
+        LimitCause::Full if wait.running == 0 => "full".to_owned(),
         LimitCause::Full => {
             let holders = if wait.holders.is_empty() {
                 String::new()
@@ -510,6 +511,7 @@ fn reason_json(reason: &WaitReason, bounds: LowerBounds) -> Value {
         WaitReason::Paused { level, name, note } => {
             json!({ "reason": "paused", "level": level.as_str(), "name": name, "note": note })
         }
+        WaitReason::SharedLimit(wait) => limits::mark_shared(reason_json(&WaitReason::Limit(wait.clone()), bounds)),
         WaitReason::Limit(wait) => json!({
             "reason": "limit",
             "level": wait.level.as_str(),

@@ -102,6 +102,7 @@ pub(crate) fn details_json(details: &JobDetails) -> Json {
         .with("unread_signals", json!(details.unread_signals))
         .with("successor", json!(details.successor))
         .with("on_failure", json!(details.on_failure))
+        .with("fail_on_timeout", json!(details.fail_on_timeout))
         .with("parent_step", json!(details.parent_step))
         .with("compressed_bytes", json!(details.compressed_bytes))
         .with("checkpoint", secret(&details.checkpoint, details.checkpoint_key()));

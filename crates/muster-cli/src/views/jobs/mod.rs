@@ -200,6 +200,12 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
                 .or_else(|| delays.map(backoff::show_list)),
         ),
         ("timeout", job.attempt_timeout.map(human::duration)),
+        (
+            "on timeout",
+            details
+                .filter(|details| details.fail_on_timeout)
+                .map(|_| "fail".to_owned()),
+        ),
         ("expires in", job.expires_in.map(human::duration)),
         ("heartbeat", job.heartbeat_timeout.map(human::duration)),
         ("workflow", job.workflow.clone()),

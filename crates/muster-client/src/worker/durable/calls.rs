@@ -238,7 +238,7 @@ impl Context {
         let arguments_digest = self.check_child_arguments(name, arguments);
         let wait = move || {
             let job: NewJob = *job;
-            self.check_failure_hook(&job.spec)?;
+            self.check_options(&job.spec)?;
             let call = job.spec.id.clone();
             let job = Some(job.into_sealed_spec(self.steps().codec(), self.tenant(), &call)?);
             Ok(Wait::Child(v1::ChildStep {

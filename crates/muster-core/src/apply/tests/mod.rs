@@ -12,6 +12,7 @@ mod kinds;
 mod limits;
 mod lines;
 mod orders;
+mod patterns;
 mod priorities;
 mod quotas;
 mod reports;

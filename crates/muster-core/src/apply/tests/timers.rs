@@ -50,3 +50,33 @@ fn burst_from_before_the_upgrade_does_not_delay_later_timers() {
 fn entries_of_release_0_4_fire_timers_in_order_of_time() {
     assert_eq!(state_behind_burst(FOURTH_RELEASE, FOURTH_RELEASE), JobState::Scheduled);
 }
+
+#[test]
+fn job_can_fail_instead_of_retrying_when_it_times_out() {
+    // The time after which the worker reports that the handler has blocked its process, if it does.
+    for (fails, crash_after, is_dead) in [
+        (false, None, false),
+        (true, None, true),
+        (true, Some(1_000), false),
+        (true, Some(9_000), true),
+        (false, Some(9_000), false),
+    ] {
+        let mut bed = Harness::new();
+        let mut spec = job(1);
+        (spec.options.attempt_timeout, spec.options.fail_on_timeout) = (10_000, fails);
+        bed.open(1, 1);
+        bed.enqueue(spec);
+        if let Some(delay) = crash_after {
+            bed.now += delay;
+            bed.end(
+                1,
+                AttemptOutcome::Crashed {
+                    error: JobError::default(),
+                },
+            );
+        } else {
+            bed.tick();
+        }
+        assert_eq!(bed.state(1).is_none() && bed.ended(1).state == JobState::Dead, is_dead);
+    }
+}

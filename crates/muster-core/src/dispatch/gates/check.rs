@@ -2,18 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::gate::{CLUSTER, Gate, GateKey, NO_OWNER};
+use super::gate::{CLUSTER, Gate, GateKey, NO_OWNER, Scope};
 use crate::check::{holds, same};
 use crate::collections::refs::{GateRef, KindRef, LaneRef, TenantRef};
 use crate::core::Core;
 use crate::dispatch::class::ReadyKey;
-use crate::dispatch::lane::LaneState;
+use crate::dispatch::lane::{Lane, LaneState};
 use crate::jobs::job::JobState;
 use crate::protocol::ids::Name;
 use crate::tenants::limit::LimitLevel;
 
 fn describe(gate: &Gate) -> String {
     format!("{} {:?}", gate.key.level.as_str(), gate.key.name)
+}
+
+/// Returns the gates that count a lane's jobs themselves.
+fn counting_gates(lane: &Lane) -> impl Iterator<Item = &GateRef> {
+    let shared = lane.shared.iter().flat_map(|limit| [&limit.member, &limit.limiter]);
+    lane.key_gates.iter().chain(shared)
 }
 
 impl Core {
@@ -29,7 +35,7 @@ impl Core {
                 JobState::Available => kind.1 += 1,
                 _ => {}
             }
-            for gate in &lane.key_gates {
+            for gate in counting_gates(lane) {
                 match job.state {
                     JobState::Running => add(&mut running, *gate),
                     JobState::Available => add(&mut waiting, *gate),
@@ -39,12 +45,16 @@ impl Core {
         }
         for (_, lane, cold) in self.dispatch.cold_lanes() {
             kinds.entry((lane.tenant, lane.kind)).or_default().1 += cold.totals.jobs.available;
-            for gate in &lane.key_gates {
+            for gate in counting_gates(lane) {
                 *waiting.entry(*gate).or_default() += cold.totals.jobs.available;
             }
         }
         for (_, lane) in self.dispatch.lanes.iter() {
             lane.key_gates.iter().for_each(|gate| add(&mut lanes, *gate));
+            lane.shared.iter().for_each(|limit| add(&mut lanes, limit.member));
+        }
+        for (_, member) in self.dispatch.gates.slab.iter().filter(|(_, gate)| gate.is_member()) {
+            add(&mut lanes, member.sharing().limiter);
         }
         for (_, queue) in self.queues.iter() {
             self.check_own_gate(LimitLevel::Queue, queue.tenant, &queue.name, queue.gate)?;
@@ -109,7 +119,12 @@ impl Core {
             if gate.timer != 0 {
                 timers.insert((gate.timer, gate.key.clone()));
             }
-            let shut = (gate.shut_until != 0, self.dispatch.gates.shut.contains(&number));
+            let is_shut_for_job = match gate.key.scope {
+                Scope::Own => gate.shut_until != 0,
+                Scope::Shared(_) => false,
+                Scope::Member(_) => gate.shut_for.is_some(),
+            };
+            let shut = (is_shut_for_job, self.dispatch.gates.shut.contains(&number));
             same(
                 &format!("the job for which {name} is closed"),
                 (gate.shut_for.is_some(), gate.shut_for.is_some()),
@@ -166,13 +181,11 @@ impl Core {
         name: &Name,
         gate: Option<GateRef>,
     ) -> Result<(), String> {
-        let key = GateKey {
-            level,
-            tenant,
-            name: name.clone(),
-        };
+        let key = GateKey::own(level, tenant, name.clone());
         let what = || format!("limiter of {} {name}", level.as_str());
         same(&what(), self.dispatch.gates.by_key.get(&key), gate.as_ref())?;
+        let pause = gate.and_then(|gate| self.dispatch.gates[gate].pattern_pause.clone());
+        same(&what(), pause, self.pattern_pause(level, tenant, name))?;
         holds(gate.is_some() || self.rules_of(&key).next().is_none(), || {
             format!("the {} is missing", what())
         })

@@ -1,25 +1,27 @@
 //! Closes and reopens gates: the limiters that stop jobs from starting because of a rate, a concurrency limit, a
 //! throttle or a pause.
 
-use super::gate::{Gate, GateKey};
+use super::gate::{Gate, GateKey, Scope};
 use crate::collections::refs::{GateRef, LaneRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::job::JobState;
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::{JobId, Millis, Name, TenantId, Timestamp};
 use crate::protocol::reply::Event;
+use crate::storage::row::SharedOrder;
 use crate::tenants::gcra;
 use crate::tenants::limit::LimitLevel;
 
 impl Core {
     /// Shuts a limiter because its rate has rejected `job`, so that tokens accumulate for that job. No job that the
-    /// limiter covers starts before `at`, unless `job` is removed or can no longer start.
-    pub(crate) fn shut(&mut self, number: GateRef, at: Timestamp, job: JobId) {
+    /// limiter covers starts before `at`, unless `job` is removed or can no longer start. A shared limiter is shut for
+    /// its first member instead of a job.
+    pub(crate) fn shut(&mut self, number: GateRef, at: Timestamp, job: Option<JobId>) {
         let digest = self.dispatch.gates[number].digest;
         self.effects.note(Effect::Shut, digest, at);
         self.change_gate(number, |gate| {
             gate.shut_until = at;
-            gate.shut_for = Some(job);
+            gate.shut_for = job;
         });
         self.emit_limit_closed(number, at, false);
     }
@@ -55,12 +57,7 @@ impl Core {
     /// Returns whether a rate limiter is shut to save tokens for an available job that would start if there were enough
     /// tokens and free slots.
     pub(super) fn is_shut_for_startable_job(&self, gate: GateRef) -> bool {
-        let gate = &self.dispatch.gates[gate];
-        let lane = match gate.shut_for.and_then(|id| self.resident_number(id)) {
-            Some(job) => (self.jobs[job].state == JobState::Available).then_some(self.jobs[job].lane),
-            None => gate.shut_lane,
-        };
-        lane.is_some_and(|lane| {
+        self.lane_of_shut_job(gate).is_some_and(|lane| {
             let lane = &self.dispatch.lanes[lane];
             !lane.classes.is_empty()
                 && !self.gates_of(lane).any(|(gate, cost)| {
@@ -68,6 +65,15 @@ impl Core {
                     self.is_paused(gate) || gate.exceeds_burst(cost)
                 })
         })
+    }
+
+    /// Returns the lane of the job for which a gate is shut, if that job is available.
+    pub(super) fn lane_of_shut_job(&self, gate: GateRef) -> Option<LaneRef> {
+        let gate = &self.dispatch.gates[gate];
+        match gate.shut_for.and_then(|id| self.resident_number(id)) {
+            Some(job) => (self.jobs[job].state == JobState::Available).then_some(self.jobs[job].lane),
+            None => gate.shut_lane,
+        }
     }
 
     /// Records the lane of a cold job in the limiters that are shut for it.
@@ -137,9 +143,8 @@ impl Core {
     }
 
     /// Lifts the throttle that a worker reported for a limit key.
-    pub(crate) fn open_key_gate(&mut self, tenant: TenantRef, name: Name) {
-        let level = LimitLevel::Key;
-        if let Some(number) = self.dispatch.gates.number(&GateKey { level, tenant, name })
+    pub(crate) fn open_key_gate(&mut self, key: &GateKey) {
+        if let Some(number) = self.dispatch.gates.number(key)
             && self.dispatch.gates[number].throttled_until != 0
         {
             self.effects
@@ -163,6 +168,9 @@ impl Core {
             self.change_gate(number, |gate| {
                 gate.clear_shut();
                 (gate.arrival, gate.throttled_until) = (0, 0);
+                if let Some(sharing) = &mut gate.sharing {
+                    sharing.order = SharedOrder::INITIAL;
+                }
             });
             self.drop_gate_if_unused(number);
         }
@@ -180,9 +188,13 @@ impl Core {
         };
         self.dispatch.gates[number].timer = 0;
         self.change_gate(number, |gate| {
-            // If the gate is not closed, the timer was set for its removal, and its token bucket is full by now.
-            if gate.closed_until() == 0 {
+            // The timer of an unused gate that is not closed was set for its removal, and its token bucket is full by now.
+            if gate.closed_until() == 0 && gate.lanes == 0 {
                 gate.arrival = 0;
+            }
+            if gate.is_shared_limiter() && (1..=now).contains(&gate.sharing().order.timer) {
+                let order = &mut gate.sharing_mut().order;
+                (order.timer, order.skips) = (0, true);
             }
             if gate.shut_until <= now {
                 gate.clear_shut();
@@ -191,6 +203,9 @@ impl Core {
                 gate.throttled_until = 0;
             }
         });
+        if self.dispatch.gates[number].is_member() {
+            self.review_idle_member(number);
+        }
         self.drop_gate_if_unused(number);
         true
     }
@@ -237,8 +252,14 @@ impl Core {
             LimitLevel::Cluster if was_closed && !closed => self.mark_all_pending(),
             LimitLevel::Cluster => {}
             LimitLevel::Tenant => self.refresh_tenant(gate.key.tenant, !was_closed),
-            _ if !closed => self.wake_wait_list(number),
-            _ => {}
+            _ => {
+                match gate.key.scope {
+                    Scope::Own => {}
+                    Scope::Shared(_) => self.follow_limiter(number),
+                    Scope::Member(_) => self.follow_member(number),
+                }
+                self.wake_wait_list(number);
+            }
         }
     }
 

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use super::shared::Sharing;
 use crate::collections::refs::{GateRef, LaneRef, OwnerRef, Position, TenantRef};
 use crate::dispatch::class::ReadyKey;
 use crate::dispatch::lane::Turn;
+use crate::protocol::hash::text;
 use crate::protocol::ids::{JobId, Name, Timestamp};
+use crate::storage::row::SharedOrder;
 use crate::tenants::gcra;
 use crate::tenants::limit::{LimitLevel, LimitRule, RateLimit};
 
@@ -19,10 +22,59 @@ pub(crate) const CLUSTER: GateRef = GateRef::FIRST;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct GateKey {
     pub(crate) level: LimitLevel,
-    /// The tenant's position in the tenant table, or 0 for the cluster-wide limiter.
+    /// The tenant's position in the tenant table, or 0 for the cluster-wide limiter and for shared limiters.
     pub(crate) tenant: TenantRef,
     /// The name of the queue, kind or limit key. Empty for the limiter of the cluster or a tenant.
     pub(crate) name: Name,
+    pub(crate) scope: Scope,
+}
+
+/// Whether a gate belongs to a shared limit, and the tenant pattern of that limit.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Scope {
+    Own,
+    /// The limiter that all matching tenants share.
+    Shared(Name),
+    /// One tenant's part in a shared limiter. It has no limit, and is closed while the tenant is in the limiter's queue.
+    Member(Name),
+}
+
+impl GateKey {
+    /// Returns the key of a limiter that is not shared.
+    pub(crate) fn own(level: LimitLevel, tenant: TenantRef, name: Name) -> Self {
+        let scope = Scope::Own;
+        Self {
+            level,
+            tenant,
+            name,
+            scope,
+        }
+    }
+
+    /// Returns the key of the limiter that the tenants of a pattern share.
+    pub(crate) fn shared(level: LimitLevel, tenants: Name, name: Name) -> Self {
+        Self::own(level, TenantRef::FIRST, name).within(Scope::Shared(tenants))
+    }
+
+    pub(crate) fn within(self, scope: Scope) -> Self {
+        Self { scope, ..self }
+    }
+
+    /// Returns the key of a member's limiter. Any other key is returned unchanged.
+    pub(super) fn of_limiter(&self) -> Self {
+        match &self.scope {
+            Scope::Member(tenants) => Self::shared(self.level, tenants.clone(), self.name.clone()),
+            _ => self.clone(),
+        }
+    }
+
+    /// Returns the tenant pattern of a shared limiter or of its member.
+    pub(crate) fn pattern(&self) -> Option<&Name> {
+        match &self.scope {
+            Scope::Own => None,
+            Scope::Shared(tenants) | Scope::Member(tenants) => Some(tenants),
+        }
+    }
 }
 
 /// The rate limit and concurrency limit that a limiter enforces.
@@ -75,13 +127,16 @@ pub(crate) struct Gate {
     pub(crate) throttled_until: Timestamp,
     /// The reason why an operator paused the kind or suspended the tenant. A queue stores its own pause state instead.
     pub(crate) paused: Option<Name>,
-    /// For the limiter of a limit key, the number of running jobs with that key. Other levels count their jobs
-    /// elsewhere.
+    /// The reason why an operator paused the queue or kind in all tenants of a pattern.
+    pub(crate) pattern_pause: Option<Name>,
+    /// The additional state of a shared limiter or of its member.
+    pub(super) sharing: Option<Box<Sharing>>,
+    /// For a limit key or a shared limit, the number of running jobs. Other limiters count their jobs elsewhere.
     pub(crate) running: u32,
-    /// For the limiter of a limit key, the number of available jobs with that key.
+    /// For a limit key or a shared limit, the number of available jobs.
     pub(crate) waiting: u64,
-    /// The limiter's reference count. For a limit key, this is the number of lanes whose jobs have the key. For other
-    /// levels, it is 1 while the tenant, queue or kind is in use.
+    /// The limiter's reference count. For a limit key or a member, this is the number of its lanes, and for a shared
+    /// limiter, the number of its members. Otherwise it is 1 while the tenant, queue or kind is in use.
     pub(crate) lanes: u32,
     /// When the timer that reopens or removes this limiter fires, or 0 if it has no timer.
     pub(crate) timer: Timestamp,
@@ -98,9 +153,12 @@ impl Gate {
             LimitLevel::Queue | LimitLevel::Kind => NO_OWNER,
             _ => key.tenant.into(),
         };
-        let name = crate::protocol::hash::text(&key.name);
+        let pattern = key.pattern().map_or(0, |tenants| text(tenants).rotate_left(1));
+        let name = text(&key.name) ^ pattern;
         let digest = name ^ (u64::from(key.tenant.raw()) << 8 | key.level as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         Self {
+            sharing: key.pattern().map(|_| Box::new(Sharing::new())),
+            pattern_pause: None,
             key,
             owner,
             digest,
@@ -121,6 +179,24 @@ impl Gate {
         }
     }
 
+    pub(crate) fn is_shared_limiter(&self) -> bool {
+        matches!(self.key.scope, Scope::Shared(_))
+    }
+
+    pub(crate) fn is_member(&self) -> bool {
+        matches!(self.key.scope, Scope::Member(_))
+    }
+
+    /// Returns the state of a shared limiter or of its member. Any other gate has the initial state.
+    pub(crate) fn sharing(&self) -> &Sharing {
+        static INITIAL: Sharing = Sharing::new();
+        self.sharing.as_deref().unwrap_or(&INITIAL)
+    }
+
+    pub(super) fn sharing_mut(&mut self) -> &mut Sharing {
+        self.sharing.get_or_insert_with(|| Box::new(Sharing::new()))
+    }
+
     /// Returns the time until which a worker has throttled this limit key, or 0.
     pub(crate) fn reported_throttle(&self) -> Timestamp {
         if self.key.level == LimitLevel::Key {
@@ -139,7 +215,7 @@ impl Gate {
 
     /// Returns whether this limiter has a limit, throttle or pause that could block a job, and so needs to be checked.
     pub(in crate::dispatch) fn may_refuse(&self) -> bool {
-        !self.limit.is_none() || self.closed_until() != 0 || self.paused.is_some()
+        !self.limit.is_none() || self.closed_until() != 0 || self.paused.is_some() || self.pattern_pause.is_some()
     }
 
     /// Returns the time until which the limiter blocks all jobs because of its rate or a throttle report, or 0 if it
@@ -161,15 +237,22 @@ impl Gate {
     }
 
     /// Returns whether the limiter has state that must be stored in a row: used tokens, a time until which it is
-    /// closed, or a pause.
+    /// closed, a pause, or a position in the order of a shared limiter.
     pub(crate) fn kept(&self) -> bool {
-        self.arrival != 0 || self.closed_until() != 0 || self.paused.is_some()
+        self.arrival != 0
+            || self.closed_until() != 0
+            || self.paused.is_some()
+            || self.shut_for.is_some()
+            || self.sharing().order != SharedOrder::INITIAL
     }
 
     /// Returns when the limiter's timer should fire, or 0 if it needs none. The timer either reopens the limiter or, if
     /// no jobs use it, removes it once its token bucket is full.
     pub(crate) fn due(&self) -> Timestamp {
-        let closed = self.closed_until();
+        let (closed, shared) = (self.closed_until(), self.sharing().order.timer);
+        if shared != 0 && (closed == 0 || shared < closed) {
+            return shared;
+        }
         if closed != 0 || self.lanes > 0 {
             return closed;
         }

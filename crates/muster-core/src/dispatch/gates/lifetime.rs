@@ -1,10 +1,12 @@
 //! Creates and removes limiters (gates), and resolves the limit rules that apply to them.
 
-use super::gate::{CLUSTER, Gate, GateKey, Limit, NO_OWNER};
+use super::gate::{CLUSTER, Gate, GateKey, Limit, NO_OWNER, Scope};
 use crate::collections::refs::{GateRef, OwnerRef, Position, TenantRef};
 use crate::core::Core;
 use crate::dispatch::rule_set::selector_matches;
+use crate::memory::SHARED_LIMIT_MEMORY;
 use crate::protocol::ids::Name;
+use crate::storage::row::SharedOrder;
 use crate::tenants::gcra;
 use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 
@@ -19,11 +21,11 @@ impl Core {
     /// Returns the table position of the limiter for the cluster or for a tenant, queue, kind or limit key, creating
     /// the limiter if necessary.
     pub(crate) fn gate_number(&mut self, level: LimitLevel, tenant: TenantRef, name: &Name) -> GateRef {
-        let key = GateKey {
-            level,
-            tenant,
-            name: name.clone(),
-        };
+        self.gate_with_key(GateKey::own(level, tenant, name.clone()))
+    }
+
+    /// Returns the table position of a limiter, creating the limiter if necessary.
+    pub(super) fn gate_with_key(&mut self, key: GateKey) -> GateRef {
         if let Some(number) = self.dispatch.gates.by_key.get(&key) {
             return *number;
         }
@@ -35,30 +37,52 @@ impl Core {
         let mut gate = Gate::new(key.clone(), limit);
         let has_row = self.dispatch.gates.deleted.remove(&self.gate_row_key(&key));
         gate.written = has_row;
+        if key.scope == Scope::Own {
+            gate.pattern_pause = self.pattern_pause(key.level, key.tenant, &key.name);
+        } else if gate.is_member() {
+            let limiter = self.gate_with_key(key.of_limiter());
+            self.hold_gate(limiter);
+            gate.sharing_mut().limiter = limiter;
+        }
         self.dispatch.gates.limited += u32::from(gate.may_refuse());
         let number = self.dispatch.gates.slab.insert(gate);
-        if key.level == LimitLevel::Key {
-            self.change_overhead(key.tenant, |overhead| overhead.limit_keys += 1);
-        }
+        self.count_gate(&key, 1);
         self.dispatch.gates.by_key.insert(key, number);
         self.link_gate_to_owner(number);
         self.dispatch.gates.note(number);
         number
     }
 
+    /// Counts a gate that was created (`sign` is 1) or removed (-1), and charges it to its tenant.
+    fn count_gate(&mut self, key: &GateKey, sign: i32) {
+        let gates = &mut self.dispatch.gates;
+        if key.scope != Scope::Own {
+            gates.shared_count = gates.shared_count.saturating_add_signed(sign);
+        }
+        let sign = i64::from(sign);
+        match key.scope {
+            Scope::Own if key.level == LimitLevel::Key => self.change_overhead(key.tenant, |overhead| {
+                overhead.limit_keys = overhead.limit_keys.saturating_add_signed(sign);
+            }),
+            Scope::Member(_) => self.change_overhead(key.tenant, |overhead| {
+                overhead.lane_memory =
+                    (overhead.lane_memory).saturating_add_signed(sign * SHARED_LIMIT_MEMORY.cast_signed());
+            }),
+            _ => {}
+        }
+    }
+
     /// Links a tenant, queue or kind that has come into use to its limiter, and returns the limiter. Most have none: a
-    /// limiter exists only if a limit rule matches the name or it has state to retain.
+    /// limiter exists only if a limit rule or a pause by pattern matches the name, or it has state to retain.
     pub(crate) fn find_gate(&mut self, level: LimitLevel, tenant: TenantRef, name: &Name) -> Option<GateRef> {
-        let key = GateKey {
-            level,
-            tenant,
-            name: name.clone(),
-        };
+        let key = GateKey::own(level, tenant, name.clone());
         if let Some(number) = self.dispatch.gates.by_key.get(&key).copied() {
             self.link_gate_to_owner(number);
             return Some(number);
         }
-        self.rules_of(&key).next()?;
+        if self.rules_of(&key).next().is_none() {
+            self.pattern_pause(level, tenant, name)?;
+        }
         let limit = self.limit_of(&key);
         Some(self.make_gate(key, limit))
     }
@@ -82,7 +106,7 @@ impl Core {
 
     /// Returns the table position of the tenant, queue or kind that a limiter's `key` names, if it is in use.
     pub(crate) fn in_use(&self, key: &GateKey) -> Option<OwnerRef> {
-        let tenant = self.tenants.get(key.tenant)?;
+        let tenant = self.tenants.get(key.tenant).filter(|_| key.scope == Scope::Own)?;
         match key.level {
             LimitLevel::Tenant => Some(key.tenant.into()),
             LimitLevel::Queue => tenant.queues.get(&key.name).copied().map(OwnerRef::from),
@@ -146,8 +170,15 @@ impl Core {
             LimitLevel::Cluster => "",
             _ => &self.tenants[key.tenant].row.name,
         };
-        let rules = self.dispatch.rule_set.of(key.level, tenant, &key.name);
-        rules.filter(move |rule| self.rule_applies_to(rule, key.tenant))
+        let rule_set = &self.dispatch.rule_set;
+        let (own, shared) = match &key.scope {
+            Scope::Own => (Some(rule_set.of(key.level, tenant, &key.name)), None),
+            Scope::Shared(tenants) => (None, Some(rule_set.shared_by(key.level, tenants, &key.name))),
+            Scope::Member(_) => (None, None),
+        };
+        let own = own.into_iter().flatten();
+        own.filter(move |rule| self.rule_applies_to(rule, key.tenant))
+            .chain(shared.into_iter().flatten())
     }
 
     /// Returns the rate and concurrency limit of the most specific rule that matches a limiter's key.
@@ -158,7 +189,12 @@ impl Core {
     /// Increments a limiter's reference count.
     pub(in crate::dispatch) fn hold_gate(&mut self, number: GateRef) {
         if self.dispatch.gates[number].lanes == 0 {
-            self.change_gate(number, |gate| gate.lanes = 1);
+            self.change_gate(number, |gate| {
+                gate.lanes = 1;
+                if gate.is_member() {
+                    gate.sharing_mut().order.timer = 0;
+                }
+            });
         } else {
             self.dispatch.gates[number].lanes += 1;
         }
@@ -180,7 +216,13 @@ impl Core {
             {
                 gate.arrival = 0;
             }
+            if gate.is_shared_limiter() {
+                gate.sharing_mut().order = SharedOrder::INITIAL;
+            }
         });
+        if self.dispatch.gates[number].is_member() {
+            self.review_idle_member(number);
+        }
         self.drop_gate_if_unused(number);
     }
 
@@ -199,8 +241,9 @@ impl Core {
             if gate.written {
                 gates.deleted.insert(row);
             }
-            if gate.key.level == LimitLevel::Key {
-                self.change_overhead(gate.key.tenant, |overhead| overhead.limit_keys -= 1);
+            self.count_gate(&gate.key, -1);
+            if gate.is_member() {
+                self.release_gate(gate.sharing().limiter);
             }
         }
     }

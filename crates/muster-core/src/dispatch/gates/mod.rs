@@ -20,6 +20,7 @@ mod lifetime;
 mod park;
 mod refuse;
 mod rows;
+mod shared;
 
 use std::collections::BTreeSet;
 use std::ops::{Index, IndexMut};
@@ -30,7 +31,10 @@ use crate::collections::table::Table;
 use crate::protocol::ids::Timestamp;
 use crate::storage::row::RowKey;
 
-pub(crate) use self::gate::{CLUSTER, Gate, GateKey};
+use self::shared::OpenLimiters;
+
+pub(crate) use self::gate::{CLUSTER, Gate, GateKey, Scope};
+pub(crate) use self::shared::SharedLimit;
 
 /// The table of all rate and concurrency limiters (gates), with their indexes and timers.
 #[derive(Debug, Default)]
@@ -40,8 +44,12 @@ pub(crate) struct Gates {
     by_key: Table<GateKey, GateRef>,
     /// The number of tenant-level limiters.
     tenant_count: u32,
+    /// The number of shared limiters and their members.
+    shared_count: u32,
+    open: OpenLimiters,
     timers: BTreeSet<(Timestamp, GateKey)>,
-    /// The limiters that are blocking all jobs to save tokens for a job that their rate rejected.
+    /// The limiters that are blocking all jobs to save tokens for a job that their rate rejected, and the queued members
+    /// of shared limiters.
     shut: BTreeSet<GateRef>,
     /// The number of limiters that could block a job, plus the number of paused queues.
     limited: u32,
@@ -77,9 +85,10 @@ impl Gates {
         self.slab.len()
     }
 
-    /// Returns the number of limiters, excluding those of the cluster and of tenants, which exist even without jobs.
+    /// Returns the number of limiters of one tenant's queue, kind or limit key.
     pub(crate) fn of_jobs(&self) -> usize {
-        self.len().saturating_sub(1 + self.tenant_count as usize)
+        self.len()
+            .saturating_sub((1 + self.tenant_count + self.shared_count) as usize)
     }
 
     /// Returns the limiters whose table position is at least `from`.

@@ -14,7 +14,7 @@ impl Core {
     /// its concurrency limit.
     pub(crate) fn is_closed(&self, number: GateRef) -> bool {
         let gate = &self.dispatch.gates[number];
-        if gate.closed_until() != 0 {
+        if gate.closed_until() != 0 || gate.shut_for.is_some() {
             return true;
         }
         self.is_paused(gate) || self.is_full(gate)
@@ -28,9 +28,9 @@ impl Core {
     pub(crate) fn pause_note<'a>(&'a self, gate: &'a Gate) -> Option<&'a Name> {
         if gate.key.level == LimitLevel::Queue {
             let queue = self.queues.get(gate.owner.queue()).filter(|queue| queue.paused);
-            return queue.map(|queue| &queue.note);
+            return queue.map(|queue| &queue.note).or(gate.pattern_pause.as_ref());
         }
-        gate.paused.as_ref()
+        gate.paused.as_ref().or(gate.pattern_pause.as_ref())
     }
 
     /// Returns whether a limiter has reached its concurrency limit.
@@ -46,6 +46,7 @@ impl Core {
     /// Returns the number of running jobs that a limiter covers.
     pub(crate) fn running_at(&self, gate: &Gate) -> u64 {
         match gate.key.level {
+            LimitLevel::Queue | LimitLevel::Kind if gate.sharing.is_some() => u64::from(gate.running),
             LimitLevel::Cluster => self
                 .live
                 .running
@@ -63,6 +64,7 @@ impl Core {
     /// Returns the number of available jobs that a limiter covers.
     pub(crate) fn waiting_at(&self, gate: &Gate) -> u64 {
         match gate.key.level {
+            LimitLevel::Queue | LimitLevel::Kind if gate.sharing.is_some() => gate.waiting,
             LimitLevel::Cluster => self
                 .live
                 .available
@@ -84,20 +86,23 @@ impl Core {
     }
 
     /// Returns the next limiter that applies to a lane's jobs, at or after the cursor `at`, with the tokens that one
-    /// job takes from it, and advances the cursor. Limiters are ordered narrowest first: limit keys, kind, queue,
-    /// tenant, cluster.
+    /// job takes from it, and advances the cursor. Limiters are ordered narrowest first: limit keys, members of shared
+    /// limiters, kind, queue, tenant, cluster, shared limiters.
     pub(super) fn next_gate(&self, lane: &Lane, at: &mut usize) -> Option<(GateRef, u32)> {
         let cost = lane.limits.cost;
         loop {
             let position = *at;
             *at += 1;
-            let gate = match position.checked_sub(lane.key_gates.len()) {
-                None => return Some((lane.key_gates[position], lane.limits.keys[position].cost)),
+            let Some(position) = position.checked_sub(lane.key_gates.len()) else {
+                return Some((lane.key_gates[position], lane.limits.keys[position].cost));
+            };
+            let gate = match position.checked_sub(lane.shared.len()) {
+                None => Some(lane.shared[position].member),
                 Some(0) => self.tenants[lane.tenant].kinds[lane.kind].gate,
                 Some(1) => self.queues[lane.queue].gate,
                 Some(2) => self.tenants[lane.tenant].gate,
                 Some(3) => (!self.is_exempt(lane.tenant)).then_some(CLUSTER),
-                Some(_) => return None,
+                Some(later) => return lane.shared.get(later - 4).map(|limit| (limit.limiter, limit.cost)),
             };
             if let Some(gate) = gate {
                 return Some((gate, cost));
@@ -116,7 +121,7 @@ impl Core {
     /// a limiter's burst. Available tokens are not checked.
     ///
     /// For the tenant and cluster limiters only the burst is checked, because closing them blocks the whole tenant or
-    /// cluster instead of parking the lane.
+    /// cluster instead of parking the lane. The same applies to a shared limiter, whose members hold the lanes.
     pub(in crate::dispatch) fn closed_gate(&self, number: LaneRef) -> Option<LaneState> {
         if self.dispatch.gates.limited == 0 {
             return None;
@@ -136,7 +141,7 @@ impl Core {
     }
 
     /// Returns the limiter whose rate limit delays the lane's next job the longest, and the time at which it would
-    /// admit the job. Returns `None` if all rate limits admit the job now.
+    /// admit the job. Returns `None` if all rate limits admit the job now. Shared limiters are ignored.
     pub(in crate::dispatch) fn refusing_rate(&self, number: LaneRef) -> Option<(GateRef, Timestamp)> {
         if self.dispatch.gates.limited == 0 {
             return None;
@@ -144,7 +149,10 @@ impl Core {
         let mut last = None;
         for (gate, cost) in self.gates_of(&self.dispatch.lanes[number]) {
             let at = self.dispatch.gates[gate].admits_at(cost);
-            if at > self.meta.now && last.is_none_or(|(_, latest)| at > latest) {
+            if at > self.meta.now
+                && last.is_none_or(|(_, latest)| at > latest)
+                && !self.dispatch.gates[gate].is_shared_limiter()
+            {
                 last = Some((gate, at));
             }
         }

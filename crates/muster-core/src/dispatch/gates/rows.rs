@@ -1,13 +1,13 @@
 //! Converts limiters (gates) to and from stored rows, and tracks which of them have changed since the last checkpoint.
 
 use super::Gates;
-use super::gate::GateKey;
+use super::gate::{GateKey, Scope};
 use crate::collections::refs::{GateRef, Position, TenantRef};
 use crate::core::Core;
 use crate::protocol::ids::TenantId;
 use crate::storage::dirty::put_or_delete;
 use crate::storage::restore::{RestoreError, wrong};
-use crate::storage::row::{Changes, GateRow, Row, RowKey};
+use crate::storage::row::{Changes, GateRow, Row, RowKey, SharedGateRow};
 use crate::tenants::limit::LimitLevel;
 
 impl Gates {
@@ -63,21 +63,25 @@ impl Gates {
 
 impl Core {
     pub(super) fn gate_row_key(&self, key: &GateKey) -> RowKey {
-        RowKey::Gate(key.level, self.gate_tenant(key), key.name.clone())
+        let (level, tenant, name) = (key.level, self.gate_tenant(key), key.name.clone());
+        match key.pattern() {
+            None => RowKey::Gate(level, tenant, name),
+            Some(tenants) => RowKey::SharedGate(level, tenant, tenants.clone(), name),
+        }
     }
 
-    /// Returns the id of the tenant that a limiter belongs to, or 0 for the cluster-wide limiter.
+    /// Returns the id of the tenant that a limiter belongs to, or 0 for the cluster-wide limiter and shared limiters.
     pub(super) fn gate_tenant(&self, key: &GateKey) -> TenantId {
-        match key.level {
-            LimitLevel::Cluster => TenantId(0),
+        match (key.level, &key.scope) {
+            (LimitLevel::Cluster, _) | (_, Scope::Shared(_)) => TenantId(0),
             _ => self.tenants[key.tenant].row.id,
         }
     }
 
     /// Returns the stored form of a limiter, or `None` if it has no state to retain.
-    fn gate_row(&self, number: GateRef) -> Option<GateRow> {
+    fn gate_row(&self, number: GateRef) -> Option<Row> {
         let gate = self.dispatch.gates.slab.get(number).filter(|gate| gate.kept())?;
-        Some(GateRow {
+        let row = GateRow {
             level: gate.key.level,
             tenant: self.gate_tenant(&gate.key),
             name: gate.key.name.clone(),
@@ -86,11 +90,19 @@ impl Core {
             shut_for: gate.shut_for,
             throttled_until: gate.throttled_until,
             paused: gate.paused.clone(),
+        };
+        Some(match gate.key.pattern() {
+            None => Row::Gate(row),
+            Some(tenants) => Row::SharedGate(Box::new(SharedGateRow {
+                gate: row,
+                tenants: tenants.clone(),
+                order: gate.sharing().order,
+            })),
         })
     }
 
     /// Returns the stored form of every limiter that has state to retain.
-    pub(crate) fn gate_rows(&self) -> impl Iterator<Item = GateRow> {
+    pub(crate) fn gate_rows(&self) -> impl Iterator<Item = Row> {
         let numbers = self.dispatch.gates.slab.iter().map(|(number, _)| number);
         numbers.filter_map(move |number| self.gate_row(number))
     }
@@ -107,7 +119,7 @@ impl Core {
             gate.dirty = false;
             gate.written = row.is_some();
             let key = gate.key.clone();
-            put_or_delete(changes, row.map(Row::Gate), || self.gate_row_key(&key));
+            put_or_delete(changes, row, || self.gate_row_key(&key));
         }
         changes.delete.extend(std::mem::take(&mut self.dispatch.gates.deleted));
     }
@@ -119,6 +131,23 @@ impl Core {
             _ => self.number_of(row.tenant, "a limiter")?,
         };
         let number = self.gate_number(row.level, tenant, &row.name);
+        self.restore_gate_state(number, row)
+    }
+
+    /// Restores a shared limiter or one of its members from its stored row.
+    pub(crate) fn restore_shared_gate(&mut self, row: SharedGateRow) -> Result<(), RestoreError> {
+        let (level, name) = (row.gate.level, row.gate.name.clone());
+        let number = self.gate_with_key(match row.gate.tenant {
+            TenantId(0) => GateKey::shared(level, row.tenants, name),
+            tenant => {
+                GateKey::own(level, self.number_of(tenant, "a limiter")?, name).within(Scope::Member(row.tenants))
+            }
+        });
+        self.change_gate(number, |gate| gate.sharing_mut().order = row.order);
+        self.restore_gate_state(number, row.gate)
+    }
+
+    fn restore_gate_state(&mut self, number: GateRef, row: GateRow) -> Result<(), RestoreError> {
         if row.arrival != 0 && self.dispatch.gates[number].limit.rate.is_none() {
             return wrong(format!(
                 "the limiter of {} {:?} has rate usage, but no rule gives it a rate",
@@ -141,7 +170,9 @@ impl Core {
             gate.paused.clone_from(&row.paused);
         });
         if row.paused.is_some() && row.level == LimitLevel::Kind {
-            self.tenants[tenant].paused_kinds.insert(row.name);
+            self.tenants[self.dispatch.gates[number].key.tenant]
+                .paused_kinds
+                .insert(row.name);
         }
         Ok(())
     }

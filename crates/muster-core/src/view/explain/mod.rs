@@ -7,7 +7,7 @@ mod workers;
 
 use crate::collections::refs::{JobRef, SessionRef};
 use crate::core::Core;
-use crate::dispatch::{Gate, LaneState};
+use crate::dispatch::{Gate, LaneState, SharedLimit};
 use crate::jobs::job::JobState;
 use crate::jobs::live::Job;
 use crate::jobs::order::{NO_ORDER, place};
@@ -167,7 +167,8 @@ impl Core {
         let (mut first, mut others) = (Vec::new(), Vec::new());
         for (number, cost) in self.gates_of(lane) {
             let gate = &self.dispatch.gates()[number];
-            let parked = parked_at == Some(number);
+            let is_queued = |limit: &SharedLimit| limit.limiter == number && self.is_closed(limit.member);
+            let parked = parked_at == Some(number) || lane.shared.iter().any(is_queued);
             let reasons = if parked { &mut first } else { &mut others };
             reasons.extend(self.pause_note(gate).map(|note| WaitReason::Paused {
                 level: gate.key.level,

@@ -223,6 +223,9 @@ impl Model {
             }
             Command::SetLimit(rule) => {
                 let tenants = &rule.selector.tenants;
+                if rule.selector.shared && self.level < 6 {
+                    return expect(matches!(reply, Reply::Refused(_)), "a refusal", reply);
+                }
                 if !tenants.ends_with('*') && self.tenant(tenants).is_none() {
                     return expect(
                         matches!(reply, Reply::Refused(Refusal::UnknownTenant(_))),
@@ -240,9 +243,17 @@ impl Model {
                 self.change_rules(|rules| rules.retain(|other| other.selector != *selector));
                 expect(*reply == Reply::Done, "Done", reply)
             }
-            Command::OpenKey { tenant, key } => {
-                let open = |limiter: &super::Limiter| limiter.is_key(tenant, key);
-                self.throttled.retain(|(limiter, _)| !open(limiter));
+            Command::OpenKey { tenant, key, shared } => {
+                let is_shared =
+                    |limiter: &super::Limiter| *shared && limiter.shared && self.rule_for(limiter).is_some();
+                let open =
+                    |limiter: &super::Limiter| limiter.is_key(key) && (limiter.tenant == *tenant || is_shared(limiter));
+                self.throttled = self
+                    .throttled
+                    .iter()
+                    .filter(|(limiter, _)| !open(limiter))
+                    .cloned()
+                    .collect();
                 expect(*reply == Reply::Done, "Done", reply)
             }
             Command::ReleaseOrder { tenant, queue, key } => {

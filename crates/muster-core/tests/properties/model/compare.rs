@@ -264,13 +264,19 @@ impl Model {
         let mut limiters: Vec<_> = self
             .jobs
             .iter()
-            .flat_map(|job| super::limits::limiters(&job.spec))
+            .flat_map(|job| self.active_limiters(&job.spec))
             .collect();
         limiters.sort_by(|(a, _), (b, _)| (a.level, &a.tenant, &a.name).cmp(&(b.level, &b.tenant, &b.name)));
         limiters.dedup_by(|(a, _), (b, _)| a == b);
         for (limiter, _) in limiters {
             let tenant = self.tenant(&limiter.tenant).map_or(TenantId(1), |tenant| tenant.id);
-            let Some(view) = core.limiter(limiter.level, tenant, &limiter.name, 3) else {
+            let view = if limiter.shared {
+                let mut views = core.shared_limiters(limiter.level, None, &limiter.name, 3).into_iter();
+                views.find(|view| view.rules[0].selector.tenants == limiter.tenant)
+            } else {
+                core.limiter(limiter.level, tenant, &limiter.name, 3)
+            };
+            let Some(view) = view else {
                 return Err(format!("no limiter {limiter:?}"));
             };
             let running = self.behind(&limiter, |job| job.lease.is_some()) as u64;
@@ -290,7 +296,7 @@ impl Model {
                 ));
             }
             let holders = core.holders(limiter.level, tenant, &limiter.name, None, 1_000, 1_000).0;
-            if holders.len() as u64 != running {
+            if !limiter.shared && holders.len() as u64 != running {
                 return Err(format!("{limiter:?} is held by {holders:?}, the model has {running}"));
             }
         }

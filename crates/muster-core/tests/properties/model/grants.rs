@@ -80,6 +80,7 @@ impl Model {
                 && other.matches(&session.spec.class)
                 && self.turn(other) < turn
                 && self.held_up(other) == HeldUp::No
+                && !self.may_be_queued(other, job)
         });
         if let Some(earlier) = earlier {
             return fault(&format!(
@@ -152,7 +153,14 @@ impl Model {
                 && u64::from(other.spec.options.slots) <= session.free()
                 && other.matches(&session.spec.class)
                 && self.held_up(other) == HeldUp::No
+                && self.shared_limiters(other).is_empty()
         })
+    }
+
+    /// Returns whether `job` may be in the queue of a shared limiter that does not apply to `started`.
+    fn may_be_queued(&self, job: &Job, started: &Job) -> bool {
+        let common = self.shared_limiters(started);
+        self.shared_limiters(job).iter().any(|own| !common.contains(own))
     }
 
     /// Copies from the state machine which worker sessions are reserving (gathering) free slots for a multi-slot job,

@@ -4,13 +4,16 @@
 use muster_core::{JobId, JobSpec, JobState, LimitLevel, LimitRule, Name, RateLimit, Timestamp};
 
 use super::{Job, Model};
+use crate::samples::SHARED_PATTERNS;
 
 /// Identifies the subject of a rate or concurrency limit: the cluster, or one tenant, queue, kind or limit key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limiter {
     pub level: LimitLevel,
+    /// For a shared limiter, the tenant pattern.
     pub tenant: Name,
     pub name: Name,
+    pub shared: bool,
 }
 
 /// The model's token bucket for one rate limit, computed without rounding.
@@ -29,7 +32,7 @@ pub struct Bucket {
 pub enum HeldUp {
     No,
     /// A rate limit has enough tokens for the job, but may be blocking all starts because a job with a higher cost is
-    /// waiting for tokens.
+    /// waiting for tokens. Or a shared limit may be waiting briefly for a free slot for another job.
     Perhaps,
     /// The job is blocked until a certain time.
     ForAWhile,
@@ -97,27 +100,20 @@ impl Bucket {
 }
 
 impl Limiter {
-    pub fn key(spec: &JobSpec, key: &Name) -> Self {
-        Self {
-            level: LimitLevel::Key,
-            tenant: spec.tenant.clone(),
-            name: key.clone(),
-        }
-    }
-
-    pub fn is_key(&self, tenant: &Name, key: &Name) -> bool {
-        self.level == LimitLevel::Key && self.tenant == *tenant && self.name == *key
+    pub fn is_key(&self, key: &Name) -> bool {
+        self.level == LimitLevel::Key && self.name == *key
     }
 }
 
 /// Returns the limiters that must allow this job to start (those of the cluster, and of its tenant, queue, kind and
-/// limit keys), each with the job's cost in tokens.
+/// limit keys), each with the job's cost in tokens. The shared limiters among them may have no rule.
 pub fn limiters(spec: &JobSpec) -> Vec<(Limiter, u32)> {
     let limits = &spec.options.limits;
     let at = |level, tenant: &Name, name: &Name| Limiter {
         level,
         tenant: tenant.clone(),
         name: name.clone(),
+        shared: false,
     };
     let none: Name = "".into();
     let mut all = vec![
@@ -126,7 +122,15 @@ pub fn limiters(spec: &JobSpec) -> Vec<(Limiter, u32)> {
         (at(LimitLevel::Queue, &spec.tenant, &spec.queue), limits.cost),
         (at(LimitLevel::Kind, &spec.tenant, &spec.kind), limits.cost),
     ];
-    all.extend(limits.keys.iter().map(|key| (Limiter::key(spec, &key.key), key.cost)));
+    all.extend((limits.keys.iter()).map(|key| (at(LimitLevel::Key, &spec.tenant, &key.key), key.cost)));
+    let named = all[2..].to_vec();
+    let matches = |pattern: &&str| spec.tenant.starts_with(pattern.trim_end_matches('*'));
+    for pattern in SHARED_PATTERNS.into_iter().filter(matches) {
+        for (mut limiter, cost) in named.clone() {
+            (limiter.tenant, limiter.shared) = (pattern.into(), true);
+            all.push((limiter, cost));
+        }
+    }
     all
 }
 
@@ -143,13 +147,37 @@ impl Model {
         let ranked = self
             .rules
             .iter()
-            .filter(|rule| rule.selector.level == limiter.level)
+            .filter(|rule| (rule.selector.level, rule.selector.shared) == (limiter.level, limiter.shared))
+            .filter(|rule| !limiter.shared || rule.selector.tenants == limiter.tenant)
             .filter_map(|rule| {
                 let tenants = rank(&rule.selector.tenants, &limiter.tenant)?;
                 let names = rank(&rule.selector.names, &limiter.name)?;
                 Some(((tenants, names), rule))
             });
         ranked.max_by_key(|(rank, _)| *rank).map(|(_, rule)| rule)
+    }
+
+    /// Returns the limiters that apply to a job. A shared limiter applies only if its rule limits something.
+    pub fn active_limiters(&self, spec: &JobSpec) -> Vec<(Limiter, u32)> {
+        let limits = |rule: &LimitRule| rule.rate.is_some() || rule.concurrency != 0;
+        let mut all = limiters(spec);
+        all.retain(|(limiter, _)| !limiter.shared || self.rule_for(limiter).is_some_and(limits));
+        all
+    }
+
+    pub fn shared_limiters(&self, job: &Job) -> Vec<Limiter> {
+        let all = self.active_limiters(&job.spec).into_iter().map(|(limiter, _)| limiter);
+        all.filter(|limiter| limiter.shared).collect()
+    }
+
+    /// Returns whether a shared limiter may be keeping its turn for an available job that no worker has room for.
+    fn may_wait_for_slot(&self, limiter: &Limiter) -> bool {
+        let has_no_slot = |job: &Job| {
+            let mut sessions = self.sessions.iter().filter(|session| session.gathers.is_none());
+            let slots = u64::from(job.spec.options.slots);
+            job.is(JobState::Available) && !sessions.any(|it| it.free() >= slots && job.matches(&it.spec.class))
+        };
+        limiter.shared && self.behind(limiter, has_no_slot) > 0
     }
 
     pub fn change_rules(&mut self, change: impl FnOnce(&mut Vec<LimitRule>)) {
@@ -218,6 +246,7 @@ impl Model {
             level: LimitLevel::Cluster,
             tenant: "".into(),
             name: "".into(),
+            shared: false,
         };
         let Some(rule) = self.rule_for(&cluster) else {
             return false;
@@ -240,8 +269,13 @@ impl Model {
             if self.throttled.iter().any(|(other, _)| other == limiter) {
                 return HeldUp::ForAWhile;
             }
+            let otherwise = if self.may_wait_for_slot(limiter) {
+                HeldUp::Perhaps
+            } else {
+                HeldUp::No
+            };
             let Some(bucket) = self.bucket(limiter) else {
-                return HeldUp::No;
+                return otherwise;
             };
             if !bucket.allows(self.now, *cost) {
                 return HeldUp::ForAWhile;
@@ -260,9 +294,13 @@ impl Model {
             if bucket.blocked_jobs.iter().any(|(id, _)| refused(*id)) || self.behind(limiter, costlier) > 0 {
                 return HeldUp::Perhaps;
             }
-            HeldUp::No
+            otherwise
         };
-        limiters(&job.spec).iter().map(held).max().unwrap_or(HeldUp::No)
+        self.active_limiters(&job.spec)
+            .iter()
+            .map(held)
+            .max()
+            .unwrap_or(HeldUp::No)
     }
 
     /// Records the waiting jobs for which a rate limit has too few tokens, because such a limit may block all starts

@@ -47,14 +47,19 @@ impl Model {
             AttemptOutcome::Crashed { .. } => (How::Crashed, None),
             AttemptOutcome::Preempted => (How::Uncounted, None),
             AttemptOutcome::Snoozed { delay, .. } => (How::Uncounted, Some(self.requested_delay_bounds(at, *delay))),
-            AttemptOutcome::Throttled { key, retry_after, .. } => {
+            AttemptOutcome::Throttled {
+                key,
+                retry_after,
+                shared,
+                ..
+            } => {
                 let wait = self.requested_delay_bounds(at, *retry_after);
                 let job = &self.jobs[at];
                 let carried = job.spec.options.limits.keys.iter().any(|own| own.key == *key);
-                if carried {
-                    let limiter = super::Limiter::key(&job.spec, key);
-                    let until = self.now + wait.1;
-                    self.throttle(limiter, until);
+                for (limiter, _) in self.active_limiters(&job.spec) {
+                    if limiter.is_key(key) && (*shared || !limiter.shared) {
+                        self.throttle(limiter, self.now + wait.1);
+                    }
                 }
                 // The job moves behind the jobs that are waiting for the throttled limit key. Below feature level 3, it
                 // keeps its position.

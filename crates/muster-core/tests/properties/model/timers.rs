@@ -118,6 +118,7 @@ impl Model {
         }
         let spent = match how {
             How::FailedForGood => true,
+            How::TimedOut if job.spec.options.fail_on_timeout => true,
             How::Failed | How::TimedOut => job.failures >= job.spec.options.max_attempts,
             How::Crashed => job.crashes >= job.spec.options.max_crashes,
             _ => false,

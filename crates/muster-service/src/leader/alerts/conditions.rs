@@ -8,6 +8,8 @@ use muster_core::{
     ScheduleView, StatsRow, TickOutcome, Timestamp, instant_text,
 };
 
+use super::patterns::Affected;
+
 /// The available and blocked jobs of one queue and kind, for evaluating alert rules.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Waiting {
@@ -54,6 +56,8 @@ pub(super) struct Observations {
     pub(super) schedules: Vec<ScheduleView>,
     /// The queues and kinds that alert rules ignore entirely, so that a failing notification cannot cause another one.
     pub(super) ignored: BTreeSet<(Name, Name)>,
+    /// For rules with a tenant pattern, the tenants that contribute to each alert, by rule and subject.
+    pub(super) affected: BTreeMap<(Name, Name), Affected>,
 }
 
 fn readable(time: Millis) -> String {
@@ -141,6 +145,14 @@ impl Observations {
     /// Returns the queues, kinds or schedules for which the alert rule's condition holds, each with a description of
     /// the problem.
     pub(super) fn problems(&self, row: &AlertRow) -> BTreeMap<Name, String> {
+        let mut problems = self.summaries(row);
+        for (subject, summary) in &mut problems {
+            summary.extend((self.affected.get(&(row.rule.name.clone(), subject.clone()))).map(Affected::sentence));
+        }
+        problems
+    }
+
+    fn summaries(&self, row: &AlertRow) -> BTreeMap<Name, String> {
         let rule = &row.rule;
         let from = self.now.saturating_sub(rule.window);
         if rule.condition == AlertCondition::Schedule {

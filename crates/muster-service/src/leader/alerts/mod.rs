@@ -1,6 +1,7 @@
 //! Evaluates alert rules on the leader, and proposes the alerts that fire or resolve.
 
 mod conditions;
+mod patterns;
 mod pending;
 mod trigger;
 
@@ -30,6 +31,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const SCHEDULES_PER_LOCK: usize = 200;
 /// The maximum number of blocked ordering keys examined per acquisition of the state lock.
 const KEYS_PER_LOCK: usize = 1_000;
+
+/// The available and blocked jobs of each tenant, by queue and kind.
+type WaitingJobs = BTreeMap<TenantId, BTreeMap<(Name, Name), Waiting>>;
 
 /// The leader's periodic task that evaluates the alert rules of all tenants.
 #[derive(Default)]
@@ -90,7 +94,7 @@ impl Api {
         self.linearize(deadline).await?;
         // Workers cannot connect before the leader has a quorum, which the read has just confirmed.
         pending.start_reconnect_grace(self.now());
-        let mut waiting: BTreeMap<TenantId, BTreeMap<(Name, Name), Waiting>> = BTreeMap::new();
+        let mut waiting = WaitingJobs::new();
         let now = self.raft().clock();
         let add = |lane: LaneLoad| {
             if lane.available > 0 || lane.delayed > 0 {
@@ -108,8 +112,7 @@ impl Api {
         let mut next_changes: Vec<Timestamp> = Vec::new();
         let mut failure: Option<Error> = None;
         while let Some(tenant) = next {
-            let own = waiting.remove(&tenant).unwrap_or_default();
-            match self.evaluate_tenant(tenant, own, &mut pending).await {
+            match self.evaluate_tenant(tenant, &waiting, &mut pending).await {
                 Ok(next_change) => next_changes.extend(next_change),
                 Err(error) => {
                     let name = self.tenant_name(tenant);
@@ -128,16 +131,33 @@ impl Api {
     async fn evaluate_tenant(
         &self,
         tenant: TenantId,
-        waiting: BTreeMap<(Name, Name), Waiting>,
+        waiting: &WaitingJobs,
         pending: &mut PendingAlerts,
     ) -> Result<Option<Timestamp>, Error> {
+        let mut by_pattern: BTreeMap<Name, Vec<AlertRow>> = BTreeMap::new();
+        for row in self
+            .raft()
+            .read(|core| core.alert_rules(tenant).cloned().collect::<Vec<_>>())
+        {
+            by_pattern.entry(row.rule.tenants.clone()).or_default().push(row);
+        }
+        let mut next_changes = Vec::new();
+        for (pattern, rows) in by_pattern {
+            let seen = if pattern.is_empty() {
+                self.observe(tenant, &rows, waiting).await?
+            } else {
+                self.observe_pattern(&pattern, &rows, waiting).await?
+            };
+            next_changes.extend(self.apply_rules(tenant, &rows, &seen, pending).await?);
+        }
+        Ok(next_changes.into_iter().min())
+    }
+
+    /// Collects the data about one tenant's jobs that these rules need.
+    async fn observe(&self, tenant: TenantId, rows: &[AlertRow], waiting: &WaitingJobs) -> Result<Observations, Error> {
         let (deadline, now) = (Instant::now() + TIMEOUT, self.now());
-        let (rows, ignored) = self.raft().read(|core| {
-            (
-                core.alert_rules(tenant).cloned().collect::<Vec<_>>(),
-                ignored_routes(core, tenant),
-            )
-        });
+        let waiting = waiting.get(&tenant).cloned().unwrap_or_default();
+        let ignored = self.raft().read(|core| ignored_routes(core, tenant));
         let earliest = |needs: fn(&AlertCondition) -> bool| {
             let windows = rows
                 .iter()
@@ -169,8 +189,20 @@ impl Api {
         {
             self.count_blocked_keys(tenant, &mut seen.waiting, deadline).await?;
         }
+        Ok(seen)
+    }
+
+    /// Fires and resolves the alerts of these rules of a tenant. The result is as for [`Self::evaluate_alerts`].
+    async fn apply_rules(
+        &self,
+        tenant: TenantId,
+        rows: &[AlertRow],
+        seen: &Observations,
+        pending: &mut PendingAlerts,
+    ) -> Result<Option<Timestamp>, Error> {
+        let (deadline, now) = (Instant::now() + TIMEOUT, seen.now);
         let name = Name::from(self.tenant_name(tenant));
-        for row in &rows {
+        for row in rows {
             let mut problems = seen.problems(row);
             pending.withhold(row, now, &mut problems);
             let changes = self.changes(&name, row, problems)?;

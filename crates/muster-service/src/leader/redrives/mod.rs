@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use muster_core::{
     BLOB_WAIT_MAX, Blob, Command, Core, DeadCommand, Encoding, Feature, JobId, JobRow, JobSpec, LogIndex, Name,
-    NewPayload, Payload, RedriveId, RedriveRow, RedriveStep, Refusal, Reply, Seen, Skipped, Step,
+    NewPayload, Payload, RedriveId, RedriveRow, RedriveStep, Refusal, Reply, Seen, Skipped, Step, TenantId,
 };
 use muster_raft::{ProposeError, blocking};
 use tokio::time::{Instant, Sleep};
@@ -34,6 +34,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of jobs that a bulk redrive enqueues in one part, and the maximum total size of their payloads.
 const JOBS_MAX: u32 = 500;
 const BYTES_MAX: usize = 4 << 20;
+/// The number of jobs in the part that follows a blocked tenant's turn.
+const PART_AFTER_BLOCKED: u32 = 50;
 /// The maximum number of large payloads that one part of a bulk redrive copies in the object store.
 const COPIES_MAX: usize = 16;
 /// The share of [`BYTES_MAX`] that the lookup of a child job uses, so that one part has at most 2,000 lookups.
@@ -49,8 +51,10 @@ const REASON_MAX: usize = 300;
 enum PartOutcome {
     /// This group of jobs has been processed, and the bulk redrive can continue with the next one immediately.
     Done,
-    /// The bulk redrive cannot make progress now, for example because of its rate limit or the tenant's quota.
+    /// The bulk redrive has reached its rate limit.
     Waits,
+    /// The tenant cannot accept more jobs now, for example because of its quota.
+    Blocked,
 }
 
 /// The large payloads copied for new jobs that have not been accepted yet, by job id. A blocked redrive retries
@@ -59,6 +63,10 @@ type Copies = HashMap<JobId, Blob>;
 
 /// The leader's state for one running bulk redrive.
 struct Progress {
+    /// The tenant whose jobs `sorting` holds.
+    tenant: Option<TenantId>,
+    /// The number of consecutive parts of a redrive by tenant pattern that were blocked.
+    blocked: usize,
     sorting: Sorting,
     /// The number of jobs in the next part. It starts again at one after a rejection, so that a blocked redrive does not
     /// fill the log with rejected jobs.
@@ -68,6 +76,8 @@ struct Progress {
 impl Default for Progress {
     fn default() -> Self {
         Self {
+            tenant: None,
+            blocked: 0,
             sorting: Sorting::default(),
             part_size: JOBS_MAX,
         }
@@ -112,11 +122,11 @@ impl Api {
         for row in self.raft().read(rows) {
             let id = row.what.id;
             let progress = running.entry(id).or_insert(earlier.remove(&id).unwrap_or_default());
-            match self.redrive_part(&row, copies, progress).await {
+            match self.next_part(row, copies, progress).await {
                 Ok(PartOutcome::Done) => pause = Duration::ZERO,
-                Ok(PartOutcome::Waits) => {}
+                Ok(PartOutcome::Waits | PartOutcome::Blocked) => {}
                 Err(error) => {
-                    tracing::warn!(redrive = row.what.id, %error, "a bulk redrive could not continue; retrying");
+                    tracing::warn!(redrive = id, %error, "a bulk redrive could not continue; retrying");
                     if !pause.is_zero() {
                         pause = ERROR_DELAY;
                     }
@@ -126,11 +136,40 @@ impl Api {
         pause
     }
 
+    /// Processes one part of a redrive. For a redrive by tenant pattern, the part belongs to the tenant whose turn it is.
+    async fn next_part(
+        &self,
+        mut row: RedriveRow,
+        copies: &mut Copies,
+        progress: &mut Progress,
+    ) -> Result<PartOutcome, Error> {
+        if row.what.tenants.is_none() {
+            return self.redrive_part(&row, copies, progress).await;
+        }
+        (row.tenant, row.seen) = row.position();
+        row.what.tenant = self.tenant_name(row.tenant).into();
+        if progress.tenant.replace(row.tenant) != Some(row.tenant) {
+            progress.sorting = Sorting::default();
+        }
+        let outcome = self.redrive_part(&row, copies, progress).await?;
+        // One blocked tenant must not slow down the others.
+        progress.blocked = match outcome {
+            PartOutcome::Blocked => progress.blocked + 1,
+            PartOutcome::Done => 0,
+            PartOutcome::Waits => return Ok(outcome),
+        };
+        if progress.blocked < row.remaining.len() {
+            progress.part_size = progress.part_size.max(PART_AFTER_BLOCKED);
+            return Ok(PartOutcome::Done);
+        }
+        Ok(outcome)
+    }
+
     async fn redrive_part(
         &self,
         row: &RedriveRow,
         copies: &mut Copies,
-        Progress { sorting, part_size }: &mut Progress,
+        Progress { sorting, part_size, .. }: &mut Progress,
     ) -> Result<PartOutcome, Error> {
         let deadline = Instant::now() + TIMEOUT;
         let what = &row.what;
@@ -333,8 +372,14 @@ impl Api {
         deadline: Instant,
     ) -> Result<PartOutcome, Error> {
         let waits = !tried.waits.is_empty();
-        if to == Some(row.seen) && tried.waits == row.waits && tried.jobs == 0 {
-            return Ok(PartOutcome::Waits);
+        let tenant = row.what.tenants.as_ref().map(|_| row.tenant);
+        let located = |text: &Name| match tenant {
+            Some(_) if !text.is_empty() => format!("tenant {}: {text}", row.what.tenant).into(),
+            _ => text.clone(),
+        };
+        let waits_for = located(&tried.waits);
+        if to == Some(row.seen) && waits_for == row.waits && tried.jobs == 0 && row.remaining.len() <= 1 {
+            return Ok(PartOutcome::Blocked);
         }
         let advance = RedriveStep {
             id: row.what.id,
@@ -342,9 +387,14 @@ impl Api {
             to,
             tried: tried.jobs,
             left: tried.skipped.iter().map(|skipped| skipped.jobs as u32).sum(),
-            waits: tried.waits.clone(),
+            waits: waits_for,
+            tenant,
             skipped: if self.has(Feature::RedriveSkipReasons) {
-                tried.skipped.clone()
+                let skipped = tried.skipped.iter().map(|skipped| Skipped {
+                    message: located(&skipped.message),
+                    ..skipped.clone()
+                });
+                skipped.collect()
             } else {
                 Vec::new()
             },
@@ -353,7 +403,7 @@ impl Api {
         self.raft()
             .propose(DeadCommand::Advance(Box::new(advance)).into(), deadline)
             .await?;
-        Ok(if waits { PartOutcome::Waits } else { PartOutcome::Done })
+        Ok(if waits { PartOutcome::Blocked } else { PartOutcome::Done })
     }
 }
 

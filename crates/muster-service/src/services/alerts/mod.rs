@@ -4,7 +4,7 @@ pub(crate) mod notify;
 mod rule;
 
 use muster_core::ranges::{ALERT_DESTINATIONS_MAX, SPAN_MAX};
-use muster_core::{AlertAction, AlertCommand, AlertDestination, AlertRow, Command, Feature, Name, Refusal};
+use muster_core::{AlertAction, AlertCommand, AlertDestination, AlertRow, Command, Feature, Name, Refusal, Right};
 use muster_proto::v1;
 
 pub use self::notify::{ALERTS_QUEUE, WEBHOOK_LABEL, Webhook, WebhookFormat};
@@ -59,6 +59,19 @@ impl Api {
             rule: validate::name("name", name)?,
             action,
         };
+        let right = match command.action {
+            AlertAction::Silence { .. } => Right::Operate,
+            _ => Right::Automate,
+        };
+        // A rule with a tenant pattern concerns other tenants, before or after the change.
+        if let Err(denied) = caller.access.check_all(right) {
+            self.linearize(caller.deadline).await?;
+            let tenant = self.tenant_of_read(&caller.tenant)?;
+            let has_pattern = |row: &AlertRow| row.rule.name == command.rule && !row.rule.tenants.is_empty();
+            if command.has_tenant_pattern() || self.raft().read(|core| core.alert_rules(tenant).any(has_pattern)) {
+                return Err(denied);
+            }
+        }
         self.propose_admin(command.into(), caller).await
     }
 
@@ -73,6 +86,10 @@ impl Api {
         }
         let webhooks = self.accepted_webhooks(&caller.tenant, &rule);
         let rule = rule::validated(rule, &webhooks).map_err(|violation| violation.within("rule"))?;
+        if !rule.tenants.is_empty() {
+            self.select_tenants(&caller, "rule.tenants", &rule.tenants, Right::Read)
+                .await?;
+        }
         self.change_alert_rule(caller, &rule.name.clone(), AlertAction::Set(rule))
             .await?;
         Ok(v1::SetAlertRuleResponse {})

@@ -93,6 +93,10 @@ pub(super) fn validated(rule: v1::AlertRule, webhooks: &[Name]) -> Result<AlertR
         grouping,
         notify: notify.collect::<Result<_, _>>()?,
         min_duration: validate::span("min_duration", rule.min_duration.as_ref(), 0, ALERT_MIN_DURATION_MAX, 0)?,
+        tenants: match &rule.tenants {
+            Some(pattern) => validate::tenant_pattern("tenants", pattern)?,
+            None => Name::default(),
+        },
     })
 }
 
@@ -170,5 +174,6 @@ pub(super) fn rule_to_proto(rule: &AlertRule) -> v1::AlertRule {
         grouping: grouping.into(),
         notify: notify.collect(),
         min_duration: (rule.min_duration != 0).then(|| convert::millis(rule.min_duration)),
+        tenants: (!rule.tenants.is_empty()).then(|| rule.tenants.to_string()),
     }
 }

@@ -1,17 +1,26 @@
 //! Starts, lists and stops bulk redrives.
 
 use bytes::Bytes;
-use muster_core::{DeadCommand, JobFilter, JobState, NewPayload, Redrive, RedriveId, RedriveRow, Skipped};
+use muster_core::{DeadCommand, JobFilter, JobState, NewPayload, Redrive, RedriveId, RedriveRow, Right, Skipped};
 use muster_proto::v1;
+use muster_store::StateStore;
 
 use super::merge::merged;
 use crate::api::Api;
 use crate::caller::Caller;
+use crate::caller::audit_context::AuditContext;
 use crate::convert::groups::group_name;
 use crate::convert::{self, TimeOfDay};
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::validate::{self, Context};
+
+/// The maximum number of tenants whose jobs one redrive processes.
+const TENANTS_MAX: usize = 10_000;
+/// The maximum number of unfinished tenants that are named in the description of a redrive.
+const LISTED_TENANTS_MAX: usize = 100;
+/// The number of finished jobs per tenant that are examined to find out whether a redrive can omit the tenant.
+const PROBED_MAX: usize = 200;
 
 impl Api {
     pub(crate) async fn start_redrive(
@@ -30,6 +39,8 @@ impl Api {
         jobs.unrevived = true;
         let rate = request.rate.as_ref().map(|rate| validate::rate_limit("rate", rate));
         let settings = self.tenant(&caller.tenant, caller.deadline).await?.settings;
+        let has_both = request.tenants.is_some() && request.payload.is_some();
+        validate::absent(&[("payload", has_both)], "no value together with tenants")?;
         let payload = match (request.payload, request.merge_json.as_str()) {
             (None, "") => None,
             (Some(payload), "") => {
@@ -69,10 +80,51 @@ impl Api {
             replay: false,
             include_older: false,
             keep_steps: request.keep_steps,
+            tenants: None,
         };
-        self.propose_admin(DeadCommand::Redrive(Box::new(redrive)).into(), caller)
-            .await?;
+        self.propose_redrive(caller, redrive, request.tenants).await?;
         Ok(v1::StartRedriveResponse { id: name(id) })
+    }
+
+    /// Starts a bulk redrive or replay in the tenant of the call, or in the tenants that match `pattern`.
+    pub(super) async fn propose_redrive(
+        &self,
+        caller: Caller,
+        mut redrive: Redrive,
+        pattern: Option<String>,
+    ) -> Result<(), Error> {
+        if let Some(pattern) = pattern {
+            let tenants = self
+                .select_tenants(&caller, "tenants", &pattern, Right::Operate)
+                .await?;
+            AuditContext::set_target(None, None);
+            // The first try of a request determines its tenants, and some of them may have no matching jobs left.
+            let earlier = |row: &&RedriveRow| row.what.id == redrive.id;
+            let earlier = self
+                .raft()
+                .read(|core| core.redrives().find(earlier)?.what.tenants.clone());
+            let jobs = redrive.jobs.clone();
+            let probe = move |store: &StateStore| {
+                let mut affected = Vec::new();
+                for tenant in tenants {
+                    let (found, more) = store.history_list(tenant, &jobs, None, 1, PROBED_MAX)?;
+                    affected.extend((!found.is_empty() || more.is_some()).then_some(tenant));
+                }
+                Ok(affected)
+            };
+            let affected = match earlier {
+                Some(affected) => affected,
+                None => self.read_history(caller.deadline, probe).await?,
+            };
+            if affected.len() > TENANTS_MAX {
+                let given = format!("a pattern for {} tenants with matching jobs", affected.len());
+                let allowed = format!("at most {TENANTS_MAX} such tenants; use a longer prefix");
+                return Err(Violation::new(Reason::OutOfRange, "tenants", given, allowed).into());
+            }
+            (redrive.tenant, redrive.tenants) = (pattern.into(), Some(affected));
+        }
+        self.propose_admin(DeadCommand::Redrive(Box::new(redrive)).into(), caller)
+            .await
     }
 
     pub(crate) async fn list_redrives(
@@ -83,12 +135,21 @@ impl Api {
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
         let (mut rows, time) = self.raft().read(|core| {
-            let own = core.redrives().filter(|row| row.tenant == tenant);
+            let own = core
+                .redrives()
+                .filter(|row| row.tenant == tenant || covers(&caller, Right::Read, row));
             (own.cloned().collect::<Vec<_>>(), TimeOfDay(core.clock_offset()))
         });
         rows.sort_by_key(|row| (row.begun_at, row.what.id));
+        let describe = |row: &RedriveRow| {
+            let remaining = row.remaining.iter().take(LISTED_TENANTS_MAX);
+            v1::Redrive {
+                remaining_tenants: remaining.map(|(tenant, _)| self.tenant_name(*tenant)).collect(),
+                ..redrive_to_proto(row, time)
+            }
+        };
         Ok(v1::ListRedrivesResponse {
-            redrives: rows.iter().map(|row| redrive_to_proto(row, time)).collect(),
+            redrives: rows.iter().map(describe).collect(),
         })
     }
 
@@ -104,11 +165,25 @@ impl Api {
                 let allowed = "a redrive id from `muster dead redrives`";
                 Violation::new(Reason::IdInvalid, "id", validate::shown(&request.id), allowed)
             })?;
+        self.linearize(caller.deadline).await?;
+        let by_pattern = |row: &&RedriveRow| row.what.id == id && row.what.tenants.is_some();
+        if let Some(row) = self.raft().read(|core| core.redrives().find(by_pattern).cloned()) {
+            if !covers(&caller, Right::Operate, &row) {
+                caller.access.check_all(Right::Operate)?;
+            }
+            AuditContext::set_target(None, None);
+        }
         let tenant = caller.tenant.clone();
         self.propose_admin(DeadCommand::StopRedrive { tenant, id }.into(), caller)
             .await?;
         Ok(v1::StopRedriveResponse {})
     }
+}
+
+/// Returns whether a redrive has a tenant pattern, and the caller has `right` in every tenant that it affects.
+fn covers(caller: &Caller, right: Right, row: &RedriveRow) -> bool {
+    let tenants = row.what.tenants.as_deref();
+    tenants.is_some_and(|tenants| tenants.iter().all(|tenant| caller.access.may(right, *tenant)))
 }
 
 pub(super) fn name(id: RedriveId) -> String {
@@ -129,6 +204,14 @@ fn redrive_to_proto(row: &RedriveRow, time: TimeOfDay) -> v1::Redrive {
         stopped: row.stopped,
         replay: row.what.replay,
         skipped: row.skipped.iter().map(skipped).collect(),
+        tenants: row
+            .what
+            .tenants
+            .as_ref()
+            .map(|_| row.what.tenant.to_string())
+            .unwrap_or_default(),
+        remaining_tenants: Vec::new(),
+        remaining_tenant_count: row.remaining.len() as u64,
     }
 }
 

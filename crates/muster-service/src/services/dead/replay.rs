@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use muster_core::{Command, Core, DeadCommand, Feature, JobId, JobRow, JobState, LogIndex, Redrive, RedriveId, Reply};
+use muster_core::{Command, Core, Feature, JobId, JobRow, JobState, LogIndex, Redrive, RedriveId, Reply};
 use muster_proto::v1;
 
 use super::redrives::name;
@@ -46,9 +46,9 @@ impl Api {
             replay: true,
             include_older: request.include_older,
             keep_steps: false,
+            tenants: None,
         };
-        self.propose_admin(DeadCommand::Redrive(Box::new(replay)).into(), caller)
-            .await?;
+        self.propose_redrive(caller, replay, request.tenants).await?;
         Ok(v1::StartReplayResponse { id: name(id) })
     }
 

@@ -4,3 +4,4 @@ pub(crate) mod purge;
 pub(crate) mod quota;
 mod records;
 pub(crate) mod retention;
+pub(crate) mod stored_records;

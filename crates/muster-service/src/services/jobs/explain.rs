@@ -34,10 +34,11 @@ impl Api {
             }
         };
         if caller.access.check_all(muster_core::Right::Read).is_err() {
-            // The cluster's limit counts the jobs of all tenants.
+            // The cluster's limit and shared limits count the jobs of other tenants.
             for reason in &mut response.reasons {
                 if let Some(Why::Limit(wait)) = &mut reason.reason
-                    && wait.level == convert::level(LimitLevel::Cluster)
+                    && (wait.level == convert::level(LimitLevel::Cluster)
+                        || wait.rule.as_ref().is_some_and(|rule| rule.shared))
                 {
                     (wait.running, wait.waiting) = (0, 0);
                 }

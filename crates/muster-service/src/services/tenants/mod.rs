@@ -2,13 +2,14 @@
 
 pub(crate) mod lifecycle;
 pub(crate) mod list;
+pub(crate) mod patterns;
 
-use muster_core::{Command, Name, Reply, Right, TenantView};
+use muster_core::{Command, Name, Reply, Right, TenancyCommand, TenantSettings, TenantView};
 use muster_proto::v1;
 
 use crate::api::{Api, unexpected};
 use crate::caller::Caller;
-use crate::errors::Error;
+use crate::errors::{Error, Reason, Violation};
 use crate::{convert, validate};
 
 impl Api {
@@ -18,10 +19,28 @@ impl Api {
         request: v1::CreateTenantRequest,
     ) -> Result<v1::CreateTenantResponse, Error> {
         let (name, settings) = validate::create_tenant(request.tenant)?;
-        let command = Command::SetTenant {
-            name: name.clone(),
-            settings,
-            create_only: true,
+        let provisioning = caller.access.provisioning();
+        let command = match provisioning.filter(|_| settings == TenantSettings::default()) {
+            Some(provisioning) if name.starts_with(&*provisioning.prefix) => TenancyCommand::Provision {
+                name: name.clone(),
+                template: provisioning.template,
+            }
+            .into(),
+            Some(provisioning) => {
+                let allowed = format!(
+                    "a name that starts with {:?}, the prefix of this key",
+                    provisioning.prefix
+                );
+                return Err(Violation::new(Reason::OutOfRange, "tenant.name", validate::shown(&name), allowed).into());
+            }
+            None => {
+                caller.access.check_all(Right::ManageTenants)?;
+                Command::SetTenant {
+                    name: name.clone(),
+                    settings,
+                    create_only: true,
+                }
+            }
         };
         let tenant = self.set_tenant(&caller, name, command).await?;
         Ok(v1::CreateTenantResponse { tenant: Some(tenant) })

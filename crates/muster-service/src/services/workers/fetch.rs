@@ -82,6 +82,7 @@ impl Api {
         let mut reports = vec![report];
         // Treat a job that the caller may not run as if it were not running.
         caller.access.take_foreign(&mut reports);
+        caller.access.extend_throttles(self.raft(), &mut reports);
         let Some(report) = reports.pop() else {
             return Err(Error::LeaseLost { job, lease });
         };

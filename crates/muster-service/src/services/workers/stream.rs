@@ -154,6 +154,7 @@ async fn read(
         if input.reports.iter().any(may_need_level) {
             let Some(api) = api.upgrade() else { return };
             api.adapt_reports_to_level(&mut input.reports);
+            access.extend_throttles(api.raft(), &mut input.reports);
         }
         if !children.is_empty() {
             let Some(api) = api.upgrade() else { return };

@@ -581,6 +581,7 @@ fn outcome(rng: &mut Rng, run: &Run) -> AttemptOutcome {
         97..99 => AttemptOutcome::Throttled {
             key: run.keys.first().cloned().unwrap_or_else(|| "none".into()),
             retry_after: rng.between(1, 300),
+            shared: rng.percent(50),
             why: JobError::default(),
         },
         _ => AttemptOutcome::Cancelled,

@@ -174,7 +174,7 @@ class ResumeKindResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class JobDefaults(_message.Message):
-    __slots__ = ("max_attempts", "max_crashes", "backoff", "attempt_timeout", "expires_in", "priority", "slots", "required_labels", "preferred_labels", "unique_until", "unique_hold_for", "on_conflict", "heartbeat_timeout", "deadline", "retain_steps")
+    __slots__ = ("max_attempts", "max_crashes", "backoff", "attempt_timeout", "expires_in", "priority", "slots", "required_labels", "preferred_labels", "unique_until", "unique_hold_for", "on_conflict", "heartbeat_timeout", "deadline", "retain_steps", "fail_on_timeout")
     class RequiredLabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -204,6 +204,7 @@ class JobDefaults(_message.Message):
     HEARTBEAT_TIMEOUT_FIELD_NUMBER: _ClassVar[int]
     DEADLINE_FIELD_NUMBER: _ClassVar[int]
     RETAIN_STEPS_FIELD_NUMBER: _ClassVar[int]
+    FAIL_ON_TIMEOUT_FIELD_NUMBER: _ClassVar[int]
     max_attempts: int
     max_crashes: int
     backoff: _jobs_pb2.Backoff
@@ -219,7 +220,8 @@ class JobDefaults(_message.Message):
     heartbeat_timeout: _duration_pb2.Duration
     deadline: _duration_pb2.Duration
     retain_steps: bool
-    def __init__(self, max_attempts: _Optional[int] = ..., max_crashes: _Optional[int] = ..., backoff: _Optional[_Union[_jobs_pb2.Backoff, _Mapping]] = ..., attempt_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., expires_in: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., priority: _Optional[_Union[_jobs_pb2.Priority, str]] = ..., slots: _Optional[int] = ..., required_labels: _Optional[_Mapping[str, str]] = ..., preferred_labels: _Optional[_Mapping[str, str]] = ..., unique_until: _Optional[_Union[_jobs_pb2.UniqueUntil, str]] = ..., unique_hold_for: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., on_conflict: _Optional[_Union[_jobs_pb2.OnConflict, str]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deadline: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retain_steps: bool = ...) -> None: ...
+    fail_on_timeout: bool
+    def __init__(self, max_attempts: _Optional[int] = ..., max_crashes: _Optional[int] = ..., backoff: _Optional[_Union[_jobs_pb2.Backoff, _Mapping]] = ..., attempt_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., expires_in: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., priority: _Optional[_Union[_jobs_pb2.Priority, str]] = ..., slots: _Optional[int] = ..., required_labels: _Optional[_Mapping[str, str]] = ..., preferred_labels: _Optional[_Mapping[str, str]] = ..., unique_until: _Optional[_Union[_jobs_pb2.UniqueUntil, str]] = ..., unique_hold_for: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., on_conflict: _Optional[_Union[_jobs_pb2.OnConflict, str]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deadline: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retain_steps: bool = ..., fail_on_timeout: bool = ...) -> None: ...
 
 class GetQueueRequest(_message.Message):
     __slots__ = ("queue",)

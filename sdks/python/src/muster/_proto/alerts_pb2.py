@@ -28,7 +28,7 @@ from muster._proto import jobs_pb2 as muster_dot_v1_dot_jobs__pb2
 from muster._proto import rights_pb2 as muster_dot_v1_dot_rights__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16muster/v1/alerts.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14muster/v1/jobs.proto\x1a\x16muster/v1/rights.proto\"\x9a\x04\n\tAlertRule\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x37\n\x0c\x66\x61ilure_rate\x18\x02 \x01(\x0b\x32\x1f.muster.v1.FailureRateConditionH\x00\x12\x13\n\tdead_jobs\x18\x03 \x01(\x04H\x00\x12,\n\x07latency\x18\x04 \x01(\x0b\x32\x19.google.protobuf.DurationH\x00\x12\x11\n\x07\x62\x61\x63klog\x18\x05 \x01(\x04H\x00\x12/\n\nno_workers\x18\x06 \x01(\x0b\x32\x19.google.protobuf.DurationH\x00\x12\x30\n\x08schedule\x18\x07 \x01(\x0b\x32\x1c.muster.v1.ScheduleConditionH\x00\x12\x16\n\x0c\x65xpired_jobs\x18\r \x01(\x04H\x00\x12\x16\n\x0c\x62locked_keys\x18\x0e \x01(\x04H\x00\x12)\n\x06window\x18\x08 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\r\n\x05queue\x18\t \x01(\t\x12\x0c\n\x04kind\x18\n \x01(\t\x12*\n\x08grouping\x18\x0b \x01(\x0e\x32\x18.muster.v1.AlertGrouping\x12+\n\x06notify\x18\x0c \x03(\x0b\x32\x1b.muster.v1.AlertDestination\x12/\n\x0cmin_duration\x18\x0f \x01(\x0b\x32\x19.google.protobuf.DurationB\x0b\n\tcondition\"=\n\x14\x46\x61ilureRateCondition\x12\x0f\n\x07percent\x18\x01 \x01(\r\x12\x14\n\x0cmin_attempts\x18\x02 \x01(\r\"!\n\x11ScheduleCondition\x12\x0c\n\x04name\x18\x01 \x01(\t\"@\n\x10\x41lertDestination\x12\x0f\n\x07webhook\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\r\n\x05queue\x18\x03 \x01(\t\"\xb7\x01\n\x0f\x41lertRuleStatus\x12\x0e\n\x06tenant\x18\x01 \x01(\t\x12\"\n\x04rule\x18\x02 \x01(\x0b\x32\x14.muster.v1.AlertRule\x12&\n\x06\x66iring\x18\x03 \x03(\x0b\x32\x16.muster.v1.FiringAlert\x12\x32\n\x0esilenced_until\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x14\n\x0csilence_note\x18\x05 \x01(\t\"Z\n\x0b\x46iringAlert\x12\x0f\n\x07subject\x18\x01 \x01(\t\x12)\n\x05since\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07summary\x18\x03 \x01(\t\"9\n\x13SetAlertRuleRequest\x12\"\n\x04rule\x18\x01 \x01(\x0b\x32\x14.muster.v1.AlertRule\"\x16\n\x14SetAlertRuleResponse\"&\n\x16\x44\x65leteAlertRuleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x19\n\x17\x44\x65leteAlertRuleResponse\"j\n\x11ListAlertsRequest\x12\x13\n\x0b\x61ll_tenants\x18\x01 \x01(\x08\x12\x13\n\x0b\x66iring_only\x18\x02 \x01(\x08\x12+\n\x0b\x63onsistency\x18\x03 \x01(\x0e\x32\x16.muster.v1.Consistency\"\x88\x01\n\x12ListAlertsResponse\x12)\n\x05rules\x18\x01 \x03(\x0b\x32\x1a.muster.v1.AlertRuleStatus\x12\x0c\n\x04more\x18\x02 \x01(\x08\x12\x10\n\x08webhooks\x18\x03 \x03(\t\x12\'\n\tfreshness\x18\x04 \x01(\x0b\x32\x14.muster.v1.Freshness\"b\n\x17SilenceAlertRuleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12+\n\x08\x64uration\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x0c\n\x04note\x18\x03 \x01(\t\"\x1a\n\x18SilenceAlertRuleResponse\"$\n\x14TestAlertRuleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"(\n\x15TestAlertRuleResponse\x12\x0f\n\x07job_ids\x18\x01 \x03(\t*|\n\rAlertGrouping\x12\x1e\n\x1a\x41LERT_GROUPING_UNSPECIFIED\x10\x00\x12\x17\n\x13\x41LERT_GROUPING_KIND\x10\x01\x12\x18\n\x14\x41LERT_GROUPING_QUEUE\x10\x02\x12\x18\n\x14\x41LERT_GROUPING_TOTAL\x10\x03\x32\xd3\x03\n\x0c\x41lertService\x12U\n\x0cSetAlertRule\x12\x1e.muster.v1.SetAlertRuleRequest\x1a\x1f.muster.v1.SetAlertRuleResponse\"\x04\xe8\x81&\x0e\x12^\n\x0f\x44\x65leteAlertRule\x12!.muster.v1.DeleteAlertRuleRequest\x1a\".muster.v1.DeleteAlertRuleResponse\"\x04\xe8\x81&\x0e\x12O\n\nListAlerts\x12\x1c.muster.v1.ListAlertsRequest\x1a\x1d.muster.v1.ListAlertsResponse\"\x04\xe8\x81&\x02\x12\x61\n\x10SilenceAlertRule\x12\".muster.v1.SilenceAlertRuleRequest\x1a#.muster.v1.SilenceAlertRuleResponse\"\x04\xe8\x81&\x06\x12X\n\rTestAlertRule\x12\x1f.muster.v1.TestAlertRuleRequest\x1a .muster.v1.TestAlertRuleResponse\"\x04\xe8\x81&\x06\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16muster/v1/alerts.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14muster/v1/jobs.proto\x1a\x16muster/v1/rights.proto\"\xbc\x04\n\tAlertRule\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x37\n\x0c\x66\x61ilure_rate\x18\x02 \x01(\x0b\x32\x1f.muster.v1.FailureRateConditionH\x00\x12\x13\n\tdead_jobs\x18\x03 \x01(\x04H\x00\x12,\n\x07latency\x18\x04 \x01(\x0b\x32\x19.google.protobuf.DurationH\x00\x12\x11\n\x07\x62\x61\x63klog\x18\x05 \x01(\x04H\x00\x12/\n\nno_workers\x18\x06 \x01(\x0b\x32\x19.google.protobuf.DurationH\x00\x12\x30\n\x08schedule\x18\x07 \x01(\x0b\x32\x1c.muster.v1.ScheduleConditionH\x00\x12\x16\n\x0c\x65xpired_jobs\x18\r \x01(\x04H\x00\x12\x16\n\x0c\x62locked_keys\x18\x0e \x01(\x04H\x00\x12)\n\x06window\x18\x08 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\r\n\x05queue\x18\t \x01(\t\x12\x0c\n\x04kind\x18\n \x01(\t\x12*\n\x08grouping\x18\x0b \x01(\x0e\x32\x18.muster.v1.AlertGrouping\x12+\n\x06notify\x18\x0c \x03(\x0b\x32\x1b.muster.v1.AlertDestination\x12/\n\x0cmin_duration\x18\x0f \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x14\n\x07tenants\x18\x10 \x01(\tH\x01\x88\x01\x01\x42\x0b\n\tconditionB\n\n\x08_tenants\"=\n\x14\x46\x61ilureRateCondition\x12\x0f\n\x07percent\x18\x01 \x01(\r\x12\x14\n\x0cmin_attempts\x18\x02 \x01(\r\"!\n\x11ScheduleCondition\x12\x0c\n\x04name\x18\x01 \x01(\t\"@\n\x10\x41lertDestination\x12\x0f\n\x07webhook\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\r\n\x05queue\x18\x03 \x01(\t\"\xb7\x01\n\x0f\x41lertRuleStatus\x12\x0e\n\x06tenant\x18\x01 \x01(\t\x12\"\n\x04rule\x18\x02 \x01(\x0b\x32\x14.muster.v1.AlertRule\x12&\n\x06\x66iring\x18\x03 \x03(\x0b\x32\x16.muster.v1.FiringAlert\x12\x32\n\x0esilenced_until\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x14\n\x0csilence_note\x18\x05 \x01(\t\"Z\n\x0b\x46iringAlert\x12\x0f\n\x07subject\x18\x01 \x01(\t\x12)\n\x05since\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07summary\x18\x03 \x01(\t\"9\n\x13SetAlertRuleRequest\x12\"\n\x04rule\x18\x01 \x01(\x0b\x32\x14.muster.v1.AlertRule\"\x16\n\x14SetAlertRuleResponse\"&\n\x16\x44\x65leteAlertRuleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x19\n\x17\x44\x65leteAlertRuleResponse\"j\n\x11ListAlertsRequest\x12\x13\n\x0b\x61ll_tenants\x18\x01 \x01(\x08\x12\x13\n\x0b\x66iring_only\x18\x02 \x01(\x08\x12+\n\x0b\x63onsistency\x18\x03 \x01(\x0e\x32\x16.muster.v1.Consistency\"\x88\x01\n\x12ListAlertsResponse\x12)\n\x05rules\x18\x01 \x03(\x0b\x32\x1a.muster.v1.AlertRuleStatus\x12\x0c\n\x04more\x18\x02 \x01(\x08\x12\x10\n\x08webhooks\x18\x03 \x03(\t\x12\'\n\tfreshness\x18\x04 \x01(\x0b\x32\x14.muster.v1.Freshness\"b\n\x17SilenceAlertRuleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12+\n\x08\x64uration\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x0c\n\x04note\x18\x03 \x01(\t\"\x1a\n\x18SilenceAlertRuleResponse\"$\n\x14TestAlertRuleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"(\n\x15TestAlertRuleResponse\x12\x0f\n\x07job_ids\x18\x01 \x03(\t*|\n\rAlertGrouping\x12\x1e\n\x1a\x41LERT_GROUPING_UNSPECIFIED\x10\x00\x12\x17\n\x13\x41LERT_GROUPING_KIND\x10\x01\x12\x18\n\x14\x41LERT_GROUPING_QUEUE\x10\x02\x12\x18\n\x14\x41LERT_GROUPING_TOTAL\x10\x03\x32\xd3\x03\n\x0c\x41lertService\x12U\n\x0cSetAlertRule\x12\x1e.muster.v1.SetAlertRuleRequest\x1a\x1f.muster.v1.SetAlertRuleResponse\"\x04\xe8\x81&\x0e\x12^\n\x0f\x44\x65leteAlertRule\x12!.muster.v1.DeleteAlertRuleRequest\x1a\".muster.v1.DeleteAlertRuleResponse\"\x04\xe8\x81&\x0e\x12O\n\nListAlerts\x12\x1c.muster.v1.ListAlertsRequest\x1a\x1d.muster.v1.ListAlertsResponse\"\x04\xe8\x81&\x02\x12\x61\n\x10SilenceAlertRule\x12\".muster.v1.SilenceAlertRuleRequest\x1a#.muster.v1.SilenceAlertRuleResponse\"\x04\xe8\x81&\x06\x12X\n\rTestAlertRule\x12\x1f.muster.v1.TestAlertRuleRequest\x1a .muster.v1.TestAlertRuleResponse\"\x04\xe8\x81&\x06\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -45,40 +45,40 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ALERTSERVICE'].methods_by_name['SilenceAlertRule']._serialized_options = b'\350\201&\006'
   _globals['_ALERTSERVICE'].methods_by_name['TestAlertRule']._loaded_options = None
   _globals['_ALERTSERVICE'].methods_by_name['TestAlertRule']._serialized_options = b'\350\201&\006'
-  _globals['_ALERTGROUPING']._serialized_start=1736
-  _globals['_ALERTGROUPING']._serialized_end=1860
+  _globals['_ALERTGROUPING']._serialized_start=1770
+  _globals['_ALERTGROUPING']._serialized_end=1894
   _globals['_ALERTRULE']._serialized_start=149
-  _globals['_ALERTRULE']._serialized_end=687
-  _globals['_FAILURERATECONDITION']._serialized_start=689
-  _globals['_FAILURERATECONDITION']._serialized_end=750
-  _globals['_SCHEDULECONDITION']._serialized_start=752
-  _globals['_SCHEDULECONDITION']._serialized_end=785
-  _globals['_ALERTDESTINATION']._serialized_start=787
-  _globals['_ALERTDESTINATION']._serialized_end=851
-  _globals['_ALERTRULESTATUS']._serialized_start=854
-  _globals['_ALERTRULESTATUS']._serialized_end=1037
-  _globals['_FIRINGALERT']._serialized_start=1039
-  _globals['_FIRINGALERT']._serialized_end=1129
-  _globals['_SETALERTRULEREQUEST']._serialized_start=1131
-  _globals['_SETALERTRULEREQUEST']._serialized_end=1188
-  _globals['_SETALERTRULERESPONSE']._serialized_start=1190
-  _globals['_SETALERTRULERESPONSE']._serialized_end=1212
-  _globals['_DELETEALERTRULEREQUEST']._serialized_start=1214
-  _globals['_DELETEALERTRULEREQUEST']._serialized_end=1252
-  _globals['_DELETEALERTRULERESPONSE']._serialized_start=1254
-  _globals['_DELETEALERTRULERESPONSE']._serialized_end=1279
-  _globals['_LISTALERTSREQUEST']._serialized_start=1281
-  _globals['_LISTALERTSREQUEST']._serialized_end=1387
-  _globals['_LISTALERTSRESPONSE']._serialized_start=1390
-  _globals['_LISTALERTSRESPONSE']._serialized_end=1526
-  _globals['_SILENCEALERTRULEREQUEST']._serialized_start=1528
-  _globals['_SILENCEALERTRULEREQUEST']._serialized_end=1626
-  _globals['_SILENCEALERTRULERESPONSE']._serialized_start=1628
-  _globals['_SILENCEALERTRULERESPONSE']._serialized_end=1654
-  _globals['_TESTALERTRULEREQUEST']._serialized_start=1656
-  _globals['_TESTALERTRULEREQUEST']._serialized_end=1692
-  _globals['_TESTALERTRULERESPONSE']._serialized_start=1694
-  _globals['_TESTALERTRULERESPONSE']._serialized_end=1734
-  _globals['_ALERTSERVICE']._serialized_start=1863
-  _globals['_ALERTSERVICE']._serialized_end=2330
+  _globals['_ALERTRULE']._serialized_end=721
+  _globals['_FAILURERATECONDITION']._serialized_start=723
+  _globals['_FAILURERATECONDITION']._serialized_end=784
+  _globals['_SCHEDULECONDITION']._serialized_start=786
+  _globals['_SCHEDULECONDITION']._serialized_end=819
+  _globals['_ALERTDESTINATION']._serialized_start=821
+  _globals['_ALERTDESTINATION']._serialized_end=885
+  _globals['_ALERTRULESTATUS']._serialized_start=888
+  _globals['_ALERTRULESTATUS']._serialized_end=1071
+  _globals['_FIRINGALERT']._serialized_start=1073
+  _globals['_FIRINGALERT']._serialized_end=1163
+  _globals['_SETALERTRULEREQUEST']._serialized_start=1165
+  _globals['_SETALERTRULEREQUEST']._serialized_end=1222
+  _globals['_SETALERTRULERESPONSE']._serialized_start=1224
+  _globals['_SETALERTRULERESPONSE']._serialized_end=1246
+  _globals['_DELETEALERTRULEREQUEST']._serialized_start=1248
+  _globals['_DELETEALERTRULEREQUEST']._serialized_end=1286
+  _globals['_DELETEALERTRULERESPONSE']._serialized_start=1288
+  _globals['_DELETEALERTRULERESPONSE']._serialized_end=1313
+  _globals['_LISTALERTSREQUEST']._serialized_start=1315
+  _globals['_LISTALERTSREQUEST']._serialized_end=1421
+  _globals['_LISTALERTSRESPONSE']._serialized_start=1424
+  _globals['_LISTALERTSRESPONSE']._serialized_end=1560
+  _globals['_SILENCEALERTRULEREQUEST']._serialized_start=1562
+  _globals['_SILENCEALERTRULEREQUEST']._serialized_end=1660
+  _globals['_SILENCEALERTRULERESPONSE']._serialized_start=1662
+  _globals['_SILENCEALERTRULERESPONSE']._serialized_end=1688
+  _globals['_TESTALERTRULEREQUEST']._serialized_start=1690
+  _globals['_TESTALERTRULEREQUEST']._serialized_end=1726
+  _globals['_TESTALERTRULERESPONSE']._serialized_start=1728
+  _globals['_TESTALERTRULERESPONSE']._serialized_end=1768
+  _globals['_ALERTSERVICE']._serialized_start=1897
+  _globals['_ALERTSERVICE']._serialized_end=2364
 # @@protoc_insertion_point(module_scope)

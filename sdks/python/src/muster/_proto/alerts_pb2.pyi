@@ -22,7 +22,7 @@ ALERT_GROUPING_QUEUE: AlertGrouping
 ALERT_GROUPING_TOTAL: AlertGrouping
 
 class AlertRule(_message.Message):
-    __slots__ = ("name", "failure_rate", "dead_jobs", "latency", "backlog", "no_workers", "schedule", "expired_jobs", "blocked_keys", "window", "queue", "kind", "grouping", "notify", "min_duration")
+    __slots__ = ("name", "failure_rate", "dead_jobs", "latency", "backlog", "no_workers", "schedule", "expired_jobs", "blocked_keys", "window", "queue", "kind", "grouping", "notify", "min_duration", "tenants")
     NAME_FIELD_NUMBER: _ClassVar[int]
     FAILURE_RATE_FIELD_NUMBER: _ClassVar[int]
     DEAD_JOBS_FIELD_NUMBER: _ClassVar[int]
@@ -38,6 +38,7 @@ class AlertRule(_message.Message):
     GROUPING_FIELD_NUMBER: _ClassVar[int]
     NOTIFY_FIELD_NUMBER: _ClassVar[int]
     MIN_DURATION_FIELD_NUMBER: _ClassVar[int]
+    TENANTS_FIELD_NUMBER: _ClassVar[int]
     name: str
     failure_rate: FailureRateCondition
     dead_jobs: int
@@ -53,7 +54,8 @@ class AlertRule(_message.Message):
     grouping: AlertGrouping
     notify: _containers.RepeatedCompositeFieldContainer[AlertDestination]
     min_duration: _duration_pb2.Duration
-    def __init__(self, name: _Optional[str] = ..., failure_rate: _Optional[_Union[FailureRateCondition, _Mapping]] = ..., dead_jobs: _Optional[int] = ..., latency: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., backlog: _Optional[int] = ..., no_workers: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., schedule: _Optional[_Union[ScheduleCondition, _Mapping]] = ..., expired_jobs: _Optional[int] = ..., blocked_keys: _Optional[int] = ..., window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., grouping: _Optional[_Union[AlertGrouping, str]] = ..., notify: _Optional[_Iterable[_Union[AlertDestination, _Mapping]]] = ..., min_duration: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    tenants: str
+    def __init__(self, name: _Optional[str] = ..., failure_rate: _Optional[_Union[FailureRateCondition, _Mapping]] = ..., dead_jobs: _Optional[int] = ..., latency: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., backlog: _Optional[int] = ..., no_workers: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., schedule: _Optional[_Union[ScheduleCondition, _Mapping]] = ..., expired_jobs: _Optional[int] = ..., blocked_keys: _Optional[int] = ..., window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., grouping: _Optional[_Union[AlertGrouping, str]] = ..., notify: _Optional[_Iterable[_Union[AlertDestination, _Mapping]]] = ..., min_duration: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., tenants: _Optional[str] = ...) -> None: ...
 
 class FailureRateCondition(_message.Message):
     __slots__ = ("percent", "min_attempts")

@@ -11,7 +11,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class DeadGroup(_message.Message):
-    __slots__ = ("id", "jobs", "first_at", "last_at", "kind", "error", "last_job_id", "common_message", "children")
+    __slots__ = ("id", "jobs", "first_at", "last_at", "kind", "error", "last_job_id", "common_message", "children", "tenants", "tenant_count", "last_job_tenant")
     ID_FIELD_NUMBER: _ClassVar[int]
     JOBS_FIELD_NUMBER: _ClassVar[int]
     FIRST_AT_FIELD_NUMBER: _ClassVar[int]
@@ -21,6 +21,9 @@ class DeadGroup(_message.Message):
     LAST_JOB_ID_FIELD_NUMBER: _ClassVar[int]
     COMMON_MESSAGE_FIELD_NUMBER: _ClassVar[int]
     CHILDREN_FIELD_NUMBER: _ClassVar[int]
+    TENANTS_FIELD_NUMBER: _ClassVar[int]
+    TENANT_COUNT_FIELD_NUMBER: _ClassVar[int]
+    LAST_JOB_TENANT_FIELD_NUMBER: _ClassVar[int]
     id: str
     jobs: int
     first_at: _timestamp_pb2.Timestamp
@@ -30,13 +33,26 @@ class DeadGroup(_message.Message):
     last_job_id: str
     common_message: str
     children: bool
-    def __init__(self, id: _Optional[str] = ..., jobs: _Optional[int] = ..., first_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., last_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., kind: _Optional[str] = ..., error: _Optional[_Union[_jobs_pb2.JobError, _Mapping]] = ..., last_job_id: _Optional[str] = ..., common_message: _Optional[str] = ..., children: bool = ...) -> None: ...
+    tenants: _containers.RepeatedCompositeFieldContainer[TenantJobs]
+    tenant_count: int
+    last_job_tenant: str
+    def __init__(self, id: _Optional[str] = ..., jobs: _Optional[int] = ..., first_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., last_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., kind: _Optional[str] = ..., error: _Optional[_Union[_jobs_pb2.JobError, _Mapping]] = ..., last_job_id: _Optional[str] = ..., common_message: _Optional[str] = ..., children: bool = ..., tenants: _Optional[_Iterable[_Union[TenantJobs, _Mapping]]] = ..., tenant_count: _Optional[int] = ..., last_job_tenant: _Optional[str] = ...) -> None: ...
+
+class TenantJobs(_message.Message):
+    __slots__ = ("tenant", "jobs")
+    TENANT_FIELD_NUMBER: _ClassVar[int]
+    JOBS_FIELD_NUMBER: _ClassVar[int]
+    tenant: str
+    jobs: int
+    def __init__(self, tenant: _Optional[str] = ..., jobs: _Optional[int] = ...) -> None: ...
 
 class ListDeadGroupsRequest(_message.Message):
-    __slots__ = ("consistency",)
+    __slots__ = ("consistency", "tenants")
     CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    TENANTS_FIELD_NUMBER: _ClassVar[int]
     consistency: _jobs_pb2.Consistency
-    def __init__(self, consistency: _Optional[_Union[_jobs_pb2.Consistency, str]] = ...) -> None: ...
+    tenants: str
+    def __init__(self, consistency: _Optional[_Union[_jobs_pb2.Consistency, str]] = ..., tenants: _Optional[str] = ...) -> None: ...
 
 class ListDeadGroupsResponse(_message.Message):
     __slots__ = ("groups", "more_groups", "more_jobs", "incomplete", "freshness")
@@ -53,20 +69,22 @@ class ListDeadGroupsResponse(_message.Message):
     def __init__(self, groups: _Optional[_Iterable[_Union[DeadGroup, _Mapping]]] = ..., more_groups: _Optional[int] = ..., more_jobs: _Optional[int] = ..., incomplete: bool = ..., freshness: _Optional[_Union[_jobs_pb2.Freshness, _Mapping]] = ...) -> None: ...
 
 class StartRedriveRequest(_message.Message):
-    __slots__ = ("jobs", "rate", "limit", "payload", "merge_json", "keep_steps")
+    __slots__ = ("jobs", "rate", "limit", "payload", "merge_json", "keep_steps", "tenants")
     JOBS_FIELD_NUMBER: _ClassVar[int]
     RATE_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     MERGE_JSON_FIELD_NUMBER: _ClassVar[int]
     KEEP_STEPS_FIELD_NUMBER: _ClassVar[int]
+    TENANTS_FIELD_NUMBER: _ClassVar[int]
     jobs: _history_pb2.EndedJobs
     rate: _limits_pb2.RateLimit
     limit: int
     payload: _jobs_pb2.Payload
     merge_json: str
     keep_steps: bool
-    def __init__(self, jobs: _Optional[_Union[_history_pb2.EndedJobs, _Mapping]] = ..., rate: _Optional[_Union[_limits_pb2.RateLimit, _Mapping]] = ..., limit: _Optional[int] = ..., payload: _Optional[_Union[_jobs_pb2.Payload, _Mapping]] = ..., merge_json: _Optional[str] = ..., keep_steps: bool = ...) -> None: ...
+    tenants: str
+    def __init__(self, jobs: _Optional[_Union[_history_pb2.EndedJobs, _Mapping]] = ..., rate: _Optional[_Union[_limits_pb2.RateLimit, _Mapping]] = ..., limit: _Optional[int] = ..., payload: _Optional[_Union[_jobs_pb2.Payload, _Mapping]] = ..., merge_json: _Optional[str] = ..., keep_steps: bool = ..., tenants: _Optional[str] = ...) -> None: ...
 
 class StartRedriveResponse(_message.Message):
     __slots__ = ("id",)
@@ -75,7 +93,7 @@ class StartRedriveResponse(_message.Message):
     def __init__(self, id: _Optional[str] = ...) -> None: ...
 
 class Redrive(_message.Message):
-    __slots__ = ("id", "jobs", "rate", "limit", "revived", "not_revived", "waits", "begun_at", "ended_at", "stopped", "skipped", "replay")
+    __slots__ = ("id", "jobs", "rate", "limit", "revived", "not_revived", "waits", "begun_at", "ended_at", "stopped", "skipped", "replay", "tenants", "remaining_tenants", "remaining_tenant_count")
     ID_FIELD_NUMBER: _ClassVar[int]
     JOBS_FIELD_NUMBER: _ClassVar[int]
     RATE_FIELD_NUMBER: _ClassVar[int]
@@ -88,6 +106,9 @@ class Redrive(_message.Message):
     STOPPED_FIELD_NUMBER: _ClassVar[int]
     SKIPPED_FIELD_NUMBER: _ClassVar[int]
     REPLAY_FIELD_NUMBER: _ClassVar[int]
+    TENANTS_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_TENANTS_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_TENANT_COUNT_FIELD_NUMBER: _ClassVar[int]
     id: str
     jobs: _history_pb2.EndedJobs
     rate: _limits_pb2.RateLimit
@@ -100,7 +121,10 @@ class Redrive(_message.Message):
     stopped: bool
     skipped: _containers.RepeatedCompositeFieldContainer[SkippedJobs]
     replay: bool
-    def __init__(self, id: _Optional[str] = ..., jobs: _Optional[_Union[_history_pb2.EndedJobs, _Mapping]] = ..., rate: _Optional[_Union[_limits_pb2.RateLimit, _Mapping]] = ..., limit: _Optional[int] = ..., revived: _Optional[int] = ..., not_revived: _Optional[int] = ..., waits: _Optional[str] = ..., begun_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., stopped: bool = ..., skipped: _Optional[_Iterable[_Union[SkippedJobs, _Mapping]]] = ..., replay: bool = ...) -> None: ...
+    tenants: str
+    remaining_tenants: _containers.RepeatedScalarFieldContainer[str]
+    remaining_tenant_count: int
+    def __init__(self, id: _Optional[str] = ..., jobs: _Optional[_Union[_history_pb2.EndedJobs, _Mapping]] = ..., rate: _Optional[_Union[_limits_pb2.RateLimit, _Mapping]] = ..., limit: _Optional[int] = ..., revived: _Optional[int] = ..., not_revived: _Optional[int] = ..., waits: _Optional[str] = ..., begun_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., stopped: bool = ..., skipped: _Optional[_Iterable[_Union[SkippedJobs, _Mapping]]] = ..., replay: bool = ..., tenants: _Optional[str] = ..., remaining_tenants: _Optional[_Iterable[str]] = ..., remaining_tenant_count: _Optional[int] = ...) -> None: ...
 
 class SkippedJobs(_message.Message):
     __slots__ = ("reason", "jobs", "job_id", "message")

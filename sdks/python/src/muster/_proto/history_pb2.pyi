@@ -151,6 +151,20 @@ class WriteRecordResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class StoreRecordsRequest(_message.Message):
+    __slots__ = ("records", "min_retention", "outlive_correlated")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    MIN_RETENTION_FIELD_NUMBER: _ClassVar[int]
+    OUTLIVE_CORRELATED_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.JobSpec]
+    min_retention: _duration_pb2.Duration
+    outlive_correlated: bool
+    def __init__(self, records: _Optional[_Iterable[_Union[_jobs_pb2.JobSpec, _Mapping]]] = ..., min_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., outlive_correlated: bool = ...) -> None: ...
+
+class StoreRecordsResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class ReadRecordsRequest(_message.Message):
     __slots__ = ("kind", "key", "cursor", "since", "wait")
     KIND_FIELD_NUMBER: _ClassVar[int]

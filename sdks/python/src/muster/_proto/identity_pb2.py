@@ -27,7 +27,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from muster._proto import rights_pb2 as muster_dot_v1_dot_rights__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18muster/v1/identity.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/rights.proto\"6\n\x05Grant\x12\x0e\n\x06tenant\x18\x01 \x01(\t\x12\x1d\n\x04role\x18\x02 \x01(\x0e\x32\x0f.muster.v1.Role\"\xce\x01\n\x03Key\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12 \n\x06grants\x18\x03 \x03(\x0b\x32\x10.muster.v1.Grant\x12.\n\ncreated_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12.\n\nexpires_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12+\n\x07used_at\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"j\n\x10\x43reateKeyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12 \n\x06grants\x18\x02 \x03(\x0b\x32\x10.muster.v1.Grant\x12&\n\x03ttl\x18\x03 \x01(\x0b\x32\x19.google.protobuf.Duration\"h\n\x11\x43reateKeyResponse\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\x1b\n\x03key\x18\x02 \x01(\x0b\x32\x0e.muster.v1.Key\x12&\n\x03sqs\x18\x03 \x01(\x0b\x32\x19.muster.v1.SqsCredentials\"B\n\x0eSqsCredentials\x12\x15\n\raccess_key_id\x18\x01 \x01(\t\x12\x19\n\x11secret_access_key\x18\x02 \x01(\t\"H\n\x0fListKeysRequest\x12\x13\n\x0b\x61ll_tenants\x18\x01 \x01(\x08\x12\x11\n\tpage_size\x18\x02 \x01(\r\x12\r\n\x05\x61\x66ter\x18\x03 \x01(\t\">\n\x10ListKeysResponse\x12\x1c\n\x04keys\x18\x01 \x03(\x0b\x32\x0e.muster.v1.Key\x12\x0c\n\x04more\x18\x02 \x01(\x08\"\x1e\n\x10RevokeKeyRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\x13\n\x11RevokeKeyResponse\"\x12\n\x10GetCallerRequest\"p\n\x11GetCallerResponse\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06tenant\x18\x02 \x01(\t\x12 \n\x06rights\x18\x03 \x03(\x0e\x32\x10.muster.v1.Right\x12\x1b\n\x13\x64\x61shboard_read_only\x18\x04 \x01(\x08*\xbb\x01\n\x04Role\x12\x14\n\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n\x0bROLE_VIEWER\x10\x01\x12\x11\n\rROLE_PRODUCER\x10\x02\x12\x0f\n\x0bROLE_WORKER\x10\x03\x12\x11\n\rROLE_OPERATOR\x10\x04\x12\x15\n\x11ROLE_TENANT_ADMIN\x10\x05\x12\x16\n\x12ROLE_CLUSTER_ADMIN\x10\x06\x12\x10\n\x0cROLE_AUDITOR\x10\x07\x12\x14\n\x10ROLE_APPLICATION\x10\x08\x32\xc1\x02\n\nKeyService\x12L\n\tCreateKey\x12\x1b.muster.v1.CreateKeyRequest\x1a\x1c.muster.v1.CreateKeyResponse\"\x04\xe8\x81&\t\x12I\n\x08ListKeys\x12\x1a.muster.v1.ListKeysRequest\x1a\x1b.muster.v1.ListKeysResponse\"\x04\xe8\x81&\x08\x12L\n\tRevokeKey\x12\x1b.muster.v1.RevokeKeyRequest\x1a\x1c.muster.v1.RevokeKeyResponse\"\x04\xe8\x81&\t\x12L\n\tGetCaller\x12\x1b.muster.v1.GetCallerRequest\x1a\x1c.muster.v1.GetCallerResponse\"\x04\xe8\x81&\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18muster/v1/identity.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/rights.proto\"0\n\x0cProvisioning\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\x10\n\x08template\x18\x02 \x01(\t\"6\n\x05Grant\x12\x0e\n\x06tenant\x18\x01 \x01(\t\x12\x1d\n\x04role\x18\x02 \x01(\x0e\x32\x0f.muster.v1.Role\"\xfd\x01\n\x03Key\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12 \n\x06grants\x18\x03 \x03(\x0b\x32\x10.muster.v1.Grant\x12.\n\ncreated_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12.\n\nexpires_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12+\n\x07used_at\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12-\n\x0cprovisioning\x18\x07 \x01(\x0b\x32\x17.muster.v1.Provisioning\"\x99\x01\n\x10\x43reateKeyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12 \n\x06grants\x18\x02 \x03(\x0b\x32\x10.muster.v1.Grant\x12&\n\x03ttl\x18\x03 \x01(\x0b\x32\x19.google.protobuf.Duration\x12-\n\x0cprovisioning\x18\x04 \x01(\x0b\x32\x17.muster.v1.Provisioning\"h\n\x11\x43reateKeyResponse\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\x1b\n\x03key\x18\x02 \x01(\x0b\x32\x0e.muster.v1.Key\x12&\n\x03sqs\x18\x03 \x01(\x0b\x32\x19.muster.v1.SqsCredentials\"B\n\x0eSqsCredentials\x12\x15\n\raccess_key_id\x18\x01 \x01(\t\x12\x19\n\x11secret_access_key\x18\x02 \x01(\t\"H\n\x0fListKeysRequest\x12\x13\n\x0b\x61ll_tenants\x18\x01 \x01(\x08\x12\x11\n\tpage_size\x18\x02 \x01(\r\x12\r\n\x05\x61\x66ter\x18\x03 \x01(\t\">\n\x10ListKeysResponse\x12\x1c\n\x04keys\x18\x01 \x03(\x0b\x32\x0e.muster.v1.Key\x12\x0c\n\x04more\x18\x02 \x01(\x08\"\x1e\n\x10RevokeKeyRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\x13\n\x11RevokeKeyResponse\"\x12\n\x10GetCallerRequest\"p\n\x11GetCallerResponse\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06tenant\x18\x02 \x01(\t\x12 \n\x06rights\x18\x03 \x03(\x0e\x32\x10.muster.v1.Right\x12\x1b\n\x13\x64\x61shboard_read_only\x18\x04 \x01(\x08*\xd1\x01\n\x04Role\x12\x14\n\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n\x0bROLE_VIEWER\x10\x01\x12\x11\n\rROLE_PRODUCER\x10\x02\x12\x0f\n\x0bROLE_WORKER\x10\x03\x12\x11\n\rROLE_OPERATOR\x10\x04\x12\x15\n\x11ROLE_TENANT_ADMIN\x10\x05\x12\x16\n\x12ROLE_CLUSTER_ADMIN\x10\x06\x12\x10\n\x0cROLE_AUDITOR\x10\x07\x12\x14\n\x10ROLE_APPLICATION\x10\x08\x12\x14\n\x10ROLE_PROVISIONER\x10\t2\xc1\x02\n\nKeyService\x12L\n\tCreateKey\x12\x1b.muster.v1.CreateKeyRequest\x1a\x1c.muster.v1.CreateKeyResponse\"\x04\xe8\x81&\t\x12I\n\x08ListKeys\x12\x1a.muster.v1.ListKeysRequest\x1a\x1b.muster.v1.ListKeysResponse\"\x04\xe8\x81&\x08\x12L\n\tRevokeKey\x12\x1b.muster.v1.RevokeKeyRequest\x1a\x1c.muster.v1.RevokeKeyResponse\"\x04\xe8\x81&\t\x12L\n\tGetCaller\x12\x1b.muster.v1.GetCallerRequest\x1a\x1c.muster.v1.GetCallerResponse\"\x04\xe8\x81&\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -42,30 +42,32 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_KEYSERVICE'].methods_by_name['RevokeKey']._serialized_options = b'\350\201&\t'
   _globals['_KEYSERVICE'].methods_by_name['GetCaller']._loaded_options = None
   _globals['_KEYSERVICE'].methods_by_name['GetCaller']._serialized_options = b'\350\201&\001'
-  _globals['_ROLE']._serialized_start=1001
-  _globals['_ROLE']._serialized_end=1188
-  _globals['_GRANT']._serialized_start=128
-  _globals['_GRANT']._serialized_end=182
-  _globals['_KEY']._serialized_start=185
-  _globals['_KEY']._serialized_end=391
-  _globals['_CREATEKEYREQUEST']._serialized_start=393
-  _globals['_CREATEKEYREQUEST']._serialized_end=499
-  _globals['_CREATEKEYRESPONSE']._serialized_start=501
-  _globals['_CREATEKEYRESPONSE']._serialized_end=605
-  _globals['_SQSCREDENTIALS']._serialized_start=607
-  _globals['_SQSCREDENTIALS']._serialized_end=673
-  _globals['_LISTKEYSREQUEST']._serialized_start=675
-  _globals['_LISTKEYSREQUEST']._serialized_end=747
-  _globals['_LISTKEYSRESPONSE']._serialized_start=749
-  _globals['_LISTKEYSRESPONSE']._serialized_end=811
-  _globals['_REVOKEKEYREQUEST']._serialized_start=813
-  _globals['_REVOKEKEYREQUEST']._serialized_end=843
-  _globals['_REVOKEKEYRESPONSE']._serialized_start=845
-  _globals['_REVOKEKEYRESPONSE']._serialized_end=864
-  _globals['_GETCALLERREQUEST']._serialized_start=866
-  _globals['_GETCALLERREQUEST']._serialized_end=884
-  _globals['_GETCALLERRESPONSE']._serialized_start=886
-  _globals['_GETCALLERRESPONSE']._serialized_end=998
-  _globals['_KEYSERVICE']._serialized_start=1191
-  _globals['_KEYSERVICE']._serialized_end=1512
+  _globals['_ROLE']._serialized_start=1146
+  _globals['_ROLE']._serialized_end=1355
+  _globals['_PROVISIONING']._serialized_start=128
+  _globals['_PROVISIONING']._serialized_end=176
+  _globals['_GRANT']._serialized_start=178
+  _globals['_GRANT']._serialized_end=232
+  _globals['_KEY']._serialized_start=235
+  _globals['_KEY']._serialized_end=488
+  _globals['_CREATEKEYREQUEST']._serialized_start=491
+  _globals['_CREATEKEYREQUEST']._serialized_end=644
+  _globals['_CREATEKEYRESPONSE']._serialized_start=646
+  _globals['_CREATEKEYRESPONSE']._serialized_end=750
+  _globals['_SQSCREDENTIALS']._serialized_start=752
+  _globals['_SQSCREDENTIALS']._serialized_end=818
+  _globals['_LISTKEYSREQUEST']._serialized_start=820
+  _globals['_LISTKEYSREQUEST']._serialized_end=892
+  _globals['_LISTKEYSRESPONSE']._serialized_start=894
+  _globals['_LISTKEYSRESPONSE']._serialized_end=956
+  _globals['_REVOKEKEYREQUEST']._serialized_start=958
+  _globals['_REVOKEKEYREQUEST']._serialized_end=988
+  _globals['_REVOKEKEYRESPONSE']._serialized_start=990
+  _globals['_REVOKEKEYRESPONSE']._serialized_end=1009
+  _globals['_GETCALLERREQUEST']._serialized_start=1011
+  _globals['_GETCALLERREQUEST']._serialized_end=1029
+  _globals['_GETCALLERRESPONSE']._serialized_start=1031
+  _globals['_GETCALLERRESPONSE']._serialized_end=1143
+  _globals['_KEYSERVICE']._serialized_start=1358
+  _globals['_KEYSERVICE']._serialized_end=1679
 # @@protoc_insertion_point(module_scope)

@@ -20,6 +20,7 @@ class Role(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ROLE_CLUSTER_ADMIN: _ClassVar[Role]
     ROLE_AUDITOR: _ClassVar[Role]
     ROLE_APPLICATION: _ClassVar[Role]
+    ROLE_PROVISIONER: _ClassVar[Role]
 ROLE_UNSPECIFIED: Role
 ROLE_VIEWER: Role
 ROLE_PRODUCER: Role
@@ -29,6 +30,15 @@ ROLE_TENANT_ADMIN: Role
 ROLE_CLUSTER_ADMIN: Role
 ROLE_AUDITOR: Role
 ROLE_APPLICATION: Role
+ROLE_PROVISIONER: Role
+
+class Provisioning(_message.Message):
+    __slots__ = ("prefix", "template")
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    TEMPLATE_FIELD_NUMBER: _ClassVar[int]
+    prefix: str
+    template: str
+    def __init__(self, prefix: _Optional[str] = ..., template: _Optional[str] = ...) -> None: ...
 
 class Grant(_message.Message):
     __slots__ = ("tenant", "role")
@@ -39,30 +49,34 @@ class Grant(_message.Message):
     def __init__(self, tenant: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ...) -> None: ...
 
 class Key(_message.Message):
-    __slots__ = ("id", "name", "grants", "created_at", "expires_at", "used_at")
+    __slots__ = ("id", "name", "grants", "created_at", "expires_at", "used_at", "provisioning")
     ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     GRANTS_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_AT_FIELD_NUMBER: _ClassVar[int]
     USED_AT_FIELD_NUMBER: _ClassVar[int]
+    PROVISIONING_FIELD_NUMBER: _ClassVar[int]
     id: str
     name: str
     grants: _containers.RepeatedCompositeFieldContainer[Grant]
     created_at: _timestamp_pb2.Timestamp
     expires_at: _timestamp_pb2.Timestamp
     used_at: _timestamp_pb2.Timestamp
-    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., grants: _Optional[_Iterable[_Union[Grant, _Mapping]]] = ..., created_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., expires_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., used_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    provisioning: Provisioning
+    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., grants: _Optional[_Iterable[_Union[Grant, _Mapping]]] = ..., created_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., expires_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., used_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., provisioning: _Optional[_Union[Provisioning, _Mapping]] = ...) -> None: ...
 
 class CreateKeyRequest(_message.Message):
-    __slots__ = ("name", "grants", "ttl")
+    __slots__ = ("name", "grants", "ttl", "provisioning")
     NAME_FIELD_NUMBER: _ClassVar[int]
     GRANTS_FIELD_NUMBER: _ClassVar[int]
     TTL_FIELD_NUMBER: _ClassVar[int]
+    PROVISIONING_FIELD_NUMBER: _ClassVar[int]
     name: str
     grants: _containers.RepeatedCompositeFieldContainer[Grant]
     ttl: _duration_pb2.Duration
-    def __init__(self, name: _Optional[str] = ..., grants: _Optional[_Iterable[_Union[Grant, _Mapping]]] = ..., ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    provisioning: Provisioning
+    def __init__(self, name: _Optional[str] = ..., grants: _Optional[_Iterable[_Union[Grant, _Mapping]]] = ..., ttl: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., provisioning: _Optional[_Union[Provisioning, _Mapping]] = ...) -> None: ...
 
 class CreateKeyResponse(_message.Message):
     __slots__ = ("secret", "key", "sqs")

@@ -27,7 +27,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from muster._proto import rights_pb2 as muster_dot_v1_dot_rights__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16muster/v1/limits.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/rights.proto\"T\n\tRateLimit\x12\r\n\x05\x63ount\x18\x01 \x01(\r\x12)\n\x06period\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\r\n\x05\x62urst\x18\x03 \x01(\r\"\xc9\x01\n\x05Limit\x12$\n\x05level\x18\x01 \x01(\x0e\x32\x15.muster.v1.LimitLevel\x12\x0f\n\x07tenants\x18\x02 \x01(\t\x12\r\n\x05names\x18\x03 \x01(\t\x12\"\n\x04rate\x18\x04 \x01(\x0b\x32\x14.muster.v1.RateLimit\x12\x13\n\x0b\x63oncurrency\x18\x05 \x01(\r\x12\x11\n\tunlimited\x18\x06 \x01(\x08\x12\x0c\n\x04note\x18\x07 \x01(\t\x12 \n\x03use\x18\x08 \x01(\x0b\x32\x13.muster.v1.LimitUse\"K\n\x08LimitUse\x12\r\n\x05names\x18\x01 \x01(\x04\x12\x0f\n\x07running\x18\x02 \x01(\x04\x12\x0f\n\x07waiting\x18\x03 \x01(\x04\x12\x0e\n\x06\x63losed\x18\x04 \x01(\x04\"2\n\x0fSetLimitRequest\x12\x1f\n\x05limit\x18\x01 \x01(\x0b\x32\x10.muster.v1.Limit\"3\n\x10SetLimitResponse\x12\x1f\n\x05limit\x18\x01 \x01(\x0b\x32\x10.muster.v1.Limit\"Z\n\x12\x44\x65leteLimitRequest\x12$\n\x05level\x18\x01 \x01(\x0e\x32\x15.muster.v1.LimitLevel\x12\x0f\n\x07tenants\x18\x02 \x01(\t\x12\r\n\x05names\x18\x03 \x01(\t\"\x15\n\x13\x44\x65leteLimitResponse\"(\n\x11ListLimitsRequest\x12\x13\n\x0b\x61ll_tenants\x18\x01 \x01(\x08\"6\n\x12ListLimitsResponse\x12 \n\x06limits\x18\x01 \x03(\x0b\x32\x10.muster.v1.Limit\"I\n\x13\x45xplainLimitRequest\x12$\n\x05level\x18\x01 \x01(\x0e\x32\x15.muster.v1.LimitLevel\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x8a\x03\n\x14\x45xplainLimitResponse\x12\x1f\n\x05rules\x18\x01 \x03(\x0b\x32\x10.muster.v1.Limit\x12\x13\n\x06tokens\x18\x02 \x01(\rH\x00\x88\x01\x01\x12\x0f\n\x07running\x18\x03 \x01(\x04\x12\x0f\n\x07waiting\x18\x04 \x01(\x04\x12\x34\n\x05state\x18\x05 \x01(\x0e\x32%.muster.v1.ExplainLimitResponse.State\x12,\n\x08opens_at\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07holders\x18\x07 \x03(\t\x12\x0f\n\x07waiters\x18\x08 \x03(\t\x12\x12\n\ntoo_costly\x18\t \x03(\t\"u\n\x05State\x12\x15\n\x11STATE_UNSPECIFIED\x10\x00\x12\x0e\n\nSTATE_OPEN\x10\x01\x12\x0e\n\nSTATE_FULL\x10\x02\x12\x0e\n\nSTATE_SHUT\x10\x03\x12\x13\n\x0fSTATE_THROTTLED\x10\x04\x12\x10\n\x0cSTATE_PAUSED\x10\x05\x42\t\n\x07_tokens\"\"\n\x13OpenLimitKeyRequest\x12\x0b\n\x03key\x18\x01 \x01(\t\"\x16\n\x14OpenLimitKeyResponse*\x9c\x01\n\nLimitLevel\x12\x1b\n\x17LIMIT_LEVEL_UNSPECIFIED\x10\x00\x12\x17\n\x13LIMIT_LEVEL_CLUSTER\x10\x01\x12\x16\n\x12LIMIT_LEVEL_TENANT\x10\x02\x12\x15\n\x11LIMIT_LEVEL_QUEUE\x10\x03\x12\x14\n\x10LIMIT_LEVEL_KIND\x10\x04\x12\x13\n\x0fLIMIT_LEVEL_KEY\x10\x05\x32\xac\x03\n\x0cLimitService\x12I\n\x08SetLimit\x12\x1a.muster.v1.SetLimitRequest\x1a\x1b.muster.v1.SetLimitResponse\"\x04\xe8\x81&\x07\x12R\n\x0b\x44\x65leteLimit\x12\x1d.muster.v1.DeleteLimitRequest\x1a\x1e.muster.v1.DeleteLimitResponse\"\x04\xe8\x81&\x07\x12O\n\nListLimits\x12\x1c.muster.v1.ListLimitsRequest\x1a\x1d.muster.v1.ListLimitsResponse\"\x04\xe8\x81&\x02\x12U\n\x0c\x45xplainLimit\x12\x1e.muster.v1.ExplainLimitRequest\x1a\x1f.muster.v1.ExplainLimitResponse\"\x04\xe8\x81&\x02\x12U\n\x0cOpenLimitKey\x12\x1e.muster.v1.OpenLimitKeyRequest\x1a\x1f.muster.v1.OpenLimitKeyResponse\"\x04\xe8\x81&\x06\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16muster/v1/limits.proto\x12\tmuster.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16muster/v1/rights.proto\"T\n\tRateLimit\x12\r\n\x05\x63ount\x18\x01 \x01(\r\x12)\n\x06period\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\r\n\x05\x62urst\x18\x03 \x01(\r\"\xd9\x01\n\x05Limit\x12$\n\x05level\x18\x01 \x01(\x0e\x32\x15.muster.v1.LimitLevel\x12\x0f\n\x07tenants\x18\x02 \x01(\t\x12\r\n\x05names\x18\x03 \x01(\t\x12\"\n\x04rate\x18\x04 \x01(\x0b\x32\x14.muster.v1.RateLimit\x12\x13\n\x0b\x63oncurrency\x18\x05 \x01(\r\x12\x11\n\tunlimited\x18\x06 \x01(\x08\x12\x0c\n\x04note\x18\x07 \x01(\t\x12 \n\x03use\x18\x08 \x01(\x0b\x32\x13.muster.v1.LimitUse\x12\x0e\n\x06shared\x18\t \x01(\x08\"K\n\x08LimitUse\x12\r\n\x05names\x18\x01 \x01(\x04\x12\x0f\n\x07running\x18\x02 \x01(\x04\x12\x0f\n\x07waiting\x18\x03 \x01(\x04\x12\x0e\n\x06\x63losed\x18\x04 \x01(\x04\"2\n\x0fSetLimitRequest\x12\x1f\n\x05limit\x18\x01 \x01(\x0b\x32\x10.muster.v1.Limit\"3\n\x10SetLimitResponse\x12\x1f\n\x05limit\x18\x01 \x01(\x0b\x32\x10.muster.v1.Limit\"j\n\x12\x44\x65leteLimitRequest\x12$\n\x05level\x18\x01 \x01(\x0e\x32\x15.muster.v1.LimitLevel\x12\x0f\n\x07tenants\x18\x02 \x01(\t\x12\r\n\x05names\x18\x03 \x01(\t\x12\x0e\n\x06shared\x18\x04 \x01(\x08\"\x15\n\x13\x44\x65leteLimitResponse\"(\n\x11ListLimitsRequest\x12\x13\n\x0b\x61ll_tenants\x18\x01 \x01(\x08\"_\n\x12ListLimitsResponse\x12 \n\x06limits\x18\x01 \x03(\x0b\x32\x10.muster.v1.Limit\x12\'\n\rshared_limits\x18\x02 \x03(\x0b\x32\x10.muster.v1.Limit\"I\n\x13\x45xplainLimitRequest\x12$\n\x05level\x18\x01 \x01(\x0e\x32\x15.muster.v1.LimitLevel\x12\x0c\n\x04name\x18\x02 \x01(\t\"\xbb\x03\n\x14\x45xplainLimitResponse\x12\x1f\n\x05rules\x18\x01 \x03(\x0b\x32\x10.muster.v1.Limit\x12\x13\n\x06tokens\x18\x02 \x01(\rH\x00\x88\x01\x01\x12\x0f\n\x07running\x18\x03 \x01(\x04\x12\x0f\n\x07waiting\x18\x04 \x01(\x04\x12\x34\n\x05state\x18\x05 \x01(\x0e\x32%.muster.v1.ExplainLimitResponse.State\x12,\n\x08opens_at\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07holders\x18\x07 \x03(\t\x12\x0f\n\x07waiters\x18\x08 \x03(\t\x12\x12\n\ntoo_costly\x18\t \x03(\t\x12/\n\x06shared\x18\n \x03(\x0b\x32\x1f.muster.v1.ExplainLimitResponse\"u\n\x05State\x12\x15\n\x11STATE_UNSPECIFIED\x10\x00\x12\x0e\n\nSTATE_OPEN\x10\x01\x12\x0e\n\nSTATE_FULL\x10\x02\x12\x0e\n\nSTATE_SHUT\x10\x03\x12\x13\n\x0fSTATE_THROTTLED\x10\x04\x12\x10\n\x0cSTATE_PAUSED\x10\x05\x42\t\n\x07_tokens\"\"\n\x13OpenLimitKeyRequest\x12\x0b\n\x03key\x18\x01 \x01(\t\"\x16\n\x14OpenLimitKeyResponse*\x9c\x01\n\nLimitLevel\x12\x1b\n\x17LIMIT_LEVEL_UNSPECIFIED\x10\x00\x12\x17\n\x13LIMIT_LEVEL_CLUSTER\x10\x01\x12\x16\n\x12LIMIT_LEVEL_TENANT\x10\x02\x12\x15\n\x11LIMIT_LEVEL_QUEUE\x10\x03\x12\x14\n\x10LIMIT_LEVEL_KIND\x10\x04\x12\x13\n\x0fLIMIT_LEVEL_KEY\x10\x05\x32\xac\x03\n\x0cLimitService\x12I\n\x08SetLimit\x12\x1a.muster.v1.SetLimitRequest\x1a\x1b.muster.v1.SetLimitResponse\"\x04\xe8\x81&\x07\x12R\n\x0b\x44\x65leteLimit\x12\x1d.muster.v1.DeleteLimitRequest\x1a\x1e.muster.v1.DeleteLimitResponse\"\x04\xe8\x81&\x07\x12O\n\nListLimits\x12\x1c.muster.v1.ListLimitsRequest\x1a\x1d.muster.v1.ListLimitsResponse\"\x04\xe8\x81&\x02\x12U\n\x0c\x45xplainLimit\x12\x1e.muster.v1.ExplainLimitRequest\x1a\x1f.muster.v1.ExplainLimitResponse\"\x04\xe8\x81&\x02\x12U\n\x0cOpenLimitKey\x12\x1e.muster.v1.OpenLimitKeyRequest\x1a\x1f.muster.v1.OpenLimitKeyResponse\"\x04\xe8\x81&\x06\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -44,36 +44,36 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LIMITSERVICE'].methods_by_name['ExplainLimit']._serialized_options = b'\350\201&\002'
   _globals['_LIMITSERVICE'].methods_by_name['OpenLimitKey']._loaded_options = None
   _globals['_LIMITSERVICE'].methods_by_name['OpenLimitKey']._serialized_options = b'\350\201&\006'
-  _globals['_LIMITLEVEL']._serialized_start=1344
-  _globals['_LIMITLEVEL']._serialized_end=1500
+  _globals['_LIMITLEVEL']._serialized_start=1466
+  _globals['_LIMITLEVEL']._serialized_end=1622
   _globals['_RATELIMIT']._serialized_start=126
   _globals['_RATELIMIT']._serialized_end=210
   _globals['_LIMIT']._serialized_start=213
-  _globals['_LIMIT']._serialized_end=414
-  _globals['_LIMITUSE']._serialized_start=416
-  _globals['_LIMITUSE']._serialized_end=491
-  _globals['_SETLIMITREQUEST']._serialized_start=493
-  _globals['_SETLIMITREQUEST']._serialized_end=543
-  _globals['_SETLIMITRESPONSE']._serialized_start=545
-  _globals['_SETLIMITRESPONSE']._serialized_end=596
-  _globals['_DELETELIMITREQUEST']._serialized_start=598
-  _globals['_DELETELIMITREQUEST']._serialized_end=688
-  _globals['_DELETELIMITRESPONSE']._serialized_start=690
-  _globals['_DELETELIMITRESPONSE']._serialized_end=711
-  _globals['_LISTLIMITSREQUEST']._serialized_start=713
-  _globals['_LISTLIMITSREQUEST']._serialized_end=753
-  _globals['_LISTLIMITSRESPONSE']._serialized_start=755
-  _globals['_LISTLIMITSRESPONSE']._serialized_end=809
-  _globals['_EXPLAINLIMITREQUEST']._serialized_start=811
-  _globals['_EXPLAINLIMITREQUEST']._serialized_end=884
-  _globals['_EXPLAINLIMITRESPONSE']._serialized_start=887
-  _globals['_EXPLAINLIMITRESPONSE']._serialized_end=1281
-  _globals['_EXPLAINLIMITRESPONSE_STATE']._serialized_start=1153
-  _globals['_EXPLAINLIMITRESPONSE_STATE']._serialized_end=1270
-  _globals['_OPENLIMITKEYREQUEST']._serialized_start=1283
-  _globals['_OPENLIMITKEYREQUEST']._serialized_end=1317
-  _globals['_OPENLIMITKEYRESPONSE']._serialized_start=1319
-  _globals['_OPENLIMITKEYRESPONSE']._serialized_end=1341
-  _globals['_LIMITSERVICE']._serialized_start=1503
-  _globals['_LIMITSERVICE']._serialized_end=1931
+  _globals['_LIMIT']._serialized_end=430
+  _globals['_LIMITUSE']._serialized_start=432
+  _globals['_LIMITUSE']._serialized_end=507
+  _globals['_SETLIMITREQUEST']._serialized_start=509
+  _globals['_SETLIMITREQUEST']._serialized_end=559
+  _globals['_SETLIMITRESPONSE']._serialized_start=561
+  _globals['_SETLIMITRESPONSE']._serialized_end=612
+  _globals['_DELETELIMITREQUEST']._serialized_start=614
+  _globals['_DELETELIMITREQUEST']._serialized_end=720
+  _globals['_DELETELIMITRESPONSE']._serialized_start=722
+  _globals['_DELETELIMITRESPONSE']._serialized_end=743
+  _globals['_LISTLIMITSREQUEST']._serialized_start=745
+  _globals['_LISTLIMITSREQUEST']._serialized_end=785
+  _globals['_LISTLIMITSRESPONSE']._serialized_start=787
+  _globals['_LISTLIMITSRESPONSE']._serialized_end=882
+  _globals['_EXPLAINLIMITREQUEST']._serialized_start=884
+  _globals['_EXPLAINLIMITREQUEST']._serialized_end=957
+  _globals['_EXPLAINLIMITRESPONSE']._serialized_start=960
+  _globals['_EXPLAINLIMITRESPONSE']._serialized_end=1403
+  _globals['_EXPLAINLIMITRESPONSE_STATE']._serialized_start=1275
+  _globals['_EXPLAINLIMITRESPONSE_STATE']._serialized_end=1392
+  _globals['_OPENLIMITKEYREQUEST']._serialized_start=1405
+  _globals['_OPENLIMITKEYREQUEST']._serialized_end=1439
+  _globals['_OPENLIMITKEYRESPONSE']._serialized_start=1441
+  _globals['_OPENLIMITKEYRESPONSE']._serialized_end=1463
+  _globals['_LIMITSERVICE']._serialized_start=1625
+  _globals['_LIMITSERVICE']._serialized_end=2053
 # @@protoc_insertion_point(module_scope)

@@ -35,7 +35,7 @@ class RateLimit(_message.Message):
     def __init__(self, count: _Optional[int] = ..., period: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., burst: _Optional[int] = ...) -> None: ...
 
 class Limit(_message.Message):
-    __slots__ = ("level", "tenants", "names", "rate", "concurrency", "unlimited", "note", "use")
+    __slots__ = ("level", "tenants", "names", "rate", "concurrency", "unlimited", "note", "use", "shared")
     LEVEL_FIELD_NUMBER: _ClassVar[int]
     TENANTS_FIELD_NUMBER: _ClassVar[int]
     NAMES_FIELD_NUMBER: _ClassVar[int]
@@ -44,6 +44,7 @@ class Limit(_message.Message):
     UNLIMITED_FIELD_NUMBER: _ClassVar[int]
     NOTE_FIELD_NUMBER: _ClassVar[int]
     USE_FIELD_NUMBER: _ClassVar[int]
+    SHARED_FIELD_NUMBER: _ClassVar[int]
     level: LimitLevel
     tenants: str
     names: str
@@ -52,7 +53,8 @@ class Limit(_message.Message):
     unlimited: bool
     note: str
     use: LimitUse
-    def __init__(self, level: _Optional[_Union[LimitLevel, str]] = ..., tenants: _Optional[str] = ..., names: _Optional[str] = ..., rate: _Optional[_Union[RateLimit, _Mapping]] = ..., concurrency: _Optional[int] = ..., unlimited: bool = ..., note: _Optional[str] = ..., use: _Optional[_Union[LimitUse, _Mapping]] = ...) -> None: ...
+    shared: bool
+    def __init__(self, level: _Optional[_Union[LimitLevel, str]] = ..., tenants: _Optional[str] = ..., names: _Optional[str] = ..., rate: _Optional[_Union[RateLimit, _Mapping]] = ..., concurrency: _Optional[int] = ..., unlimited: bool = ..., note: _Optional[str] = ..., use: _Optional[_Union[LimitUse, _Mapping]] = ..., shared: bool = ...) -> None: ...
 
 class LimitUse(_message.Message):
     __slots__ = ("names", "running", "waiting", "closed")
@@ -79,14 +81,16 @@ class SetLimitResponse(_message.Message):
     def __init__(self, limit: _Optional[_Union[Limit, _Mapping]] = ...) -> None: ...
 
 class DeleteLimitRequest(_message.Message):
-    __slots__ = ("level", "tenants", "names")
+    __slots__ = ("level", "tenants", "names", "shared")
     LEVEL_FIELD_NUMBER: _ClassVar[int]
     TENANTS_FIELD_NUMBER: _ClassVar[int]
     NAMES_FIELD_NUMBER: _ClassVar[int]
+    SHARED_FIELD_NUMBER: _ClassVar[int]
     level: LimitLevel
     tenants: str
     names: str
-    def __init__(self, level: _Optional[_Union[LimitLevel, str]] = ..., tenants: _Optional[str] = ..., names: _Optional[str] = ...) -> None: ...
+    shared: bool
+    def __init__(self, level: _Optional[_Union[LimitLevel, str]] = ..., tenants: _Optional[str] = ..., names: _Optional[str] = ..., shared: bool = ...) -> None: ...
 
 class DeleteLimitResponse(_message.Message):
     __slots__ = ()
@@ -99,10 +103,12 @@ class ListLimitsRequest(_message.Message):
     def __init__(self, all_tenants: bool = ...) -> None: ...
 
 class ListLimitsResponse(_message.Message):
-    __slots__ = ("limits",)
+    __slots__ = ("limits", "shared_limits")
     LIMITS_FIELD_NUMBER: _ClassVar[int]
+    SHARED_LIMITS_FIELD_NUMBER: _ClassVar[int]
     limits: _containers.RepeatedCompositeFieldContainer[Limit]
-    def __init__(self, limits: _Optional[_Iterable[_Union[Limit, _Mapping]]] = ...) -> None: ...
+    shared_limits: _containers.RepeatedCompositeFieldContainer[Limit]
+    def __init__(self, limits: _Optional[_Iterable[_Union[Limit, _Mapping]]] = ..., shared_limits: _Optional[_Iterable[_Union[Limit, _Mapping]]] = ...) -> None: ...
 
 class ExplainLimitRequest(_message.Message):
     __slots__ = ("level", "name")
@@ -113,7 +119,7 @@ class ExplainLimitRequest(_message.Message):
     def __init__(self, level: _Optional[_Union[LimitLevel, str]] = ..., name: _Optional[str] = ...) -> None: ...
 
 class ExplainLimitResponse(_message.Message):
-    __slots__ = ("rules", "tokens", "running", "waiting", "state", "opens_at", "holders", "waiters", "too_costly")
+    __slots__ = ("rules", "tokens", "running", "waiting", "state", "opens_at", "holders", "waiters", "too_costly", "shared")
     class State(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         STATE_UNSPECIFIED: _ClassVar[ExplainLimitResponse.State]
@@ -137,6 +143,7 @@ class ExplainLimitResponse(_message.Message):
     HOLDERS_FIELD_NUMBER: _ClassVar[int]
     WAITERS_FIELD_NUMBER: _ClassVar[int]
     TOO_COSTLY_FIELD_NUMBER: _ClassVar[int]
+    SHARED_FIELD_NUMBER: _ClassVar[int]
     rules: _containers.RepeatedCompositeFieldContainer[Limit]
     tokens: int
     running: int
@@ -146,7 +153,8 @@ class ExplainLimitResponse(_message.Message):
     holders: _containers.RepeatedScalarFieldContainer[str]
     waiters: _containers.RepeatedScalarFieldContainer[str]
     too_costly: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, rules: _Optional[_Iterable[_Union[Limit, _Mapping]]] = ..., tokens: _Optional[int] = ..., running: _Optional[int] = ..., waiting: _Optional[int] = ..., state: _Optional[_Union[ExplainLimitResponse.State, str]] = ..., opens_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., holders: _Optional[_Iterable[str]] = ..., waiters: _Optional[_Iterable[str]] = ..., too_costly: _Optional[_Iterable[str]] = ...) -> None: ...
+    shared: _containers.RepeatedCompositeFieldContainer[ExplainLimitResponse]
+    def __init__(self, rules: _Optional[_Iterable[_Union[Limit, _Mapping]]] = ..., tokens: _Optional[int] = ..., running: _Optional[int] = ..., waiting: _Optional[int] = ..., state: _Optional[_Union[ExplainLimitResponse.State, str]] = ..., opens_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., holders: _Optional[_Iterable[str]] = ..., waiters: _Optional[_Iterable[str]] = ..., too_costly: _Optional[_Iterable[str]] = ..., shared: _Optional[_Iterable[_Union[ExplainLimitResponse, _Mapping]]] = ...) -> None: ...
 
 class OpenLimitKeyRequest(_message.Message):
     __slots__ = ("key",)

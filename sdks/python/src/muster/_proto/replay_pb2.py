@@ -28,7 +28,7 @@ from muster._proto import limits_pb2 as muster_dot_v1_dot_limits__pb2
 from muster._proto import rights_pb2 as muster_dot_v1_dot_rights__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16muster/v1/replay.proto\x12\tmuster.v1\x1a\x17muster/v1/history.proto\x1a\x14muster/v1/jobs.proto\x1a\x16muster/v1/limits.proto\x1a\x16muster/v1/rights.proto\"\x95\x01\n\x0e\x43opyJobRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06new_id\x18\x02 \x01(\t\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\r\n\x05queue\x18\x04 \x01(\t\x12%\n\x08priority\x18\x05 \x01(\x0e\x32\x13.muster.v1.Priority\x12#\n\x07payload\x18\x06 \x01(\x0b\x32\x12.muster.v1.Payload\"3\n\x0f\x43opyJobResponse\x12 \n\x03job\x18\x01 \x01(\x0b\x32\x13.muster.v1.Enqueued\" \n\x11ReplayJobsRequest\x12\x0b\n\x03ids\x18\x01 \x03(\t\"7\n\x12ReplayJobsResponse\x12!\n\x04jobs\x18\x01 \x03(\x0b\x32\x13.muster.v1.Replayed\"L\n\x08Replayed\x12\x13\n\x0boriginal_id\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\"\x82\x01\n\x12StartReplayRequest\x12\"\n\x04jobs\x18\x01 \x01(\x0b\x32\x14.muster.v1.EndedJobs\x12\"\n\x04rate\x18\x02 \x01(\x0b\x32\x14.muster.v1.RateLimit\x12\r\n\x05limit\x18\x03 \x01(\x04\x12\x15\n\rinclude_older\x18\x04 \x01(\x08\"!\n\x13StartReplayResponse\x12\n\n\x02id\x18\x01 \x01(\t2\xfc\x01\n\rReplayService\x12O\n\nReplayJobs\x12\x1c.muster.v1.ReplayJobsRequest\x1a\x1d.muster.v1.ReplayJobsResponse\"\x04\xe8\x81&\x06\x12R\n\x0bStartReplay\x12\x1d.muster.v1.StartReplayRequest\x1a\x1e.muster.v1.StartReplayResponse\"\x04\xe8\x81&\x06\x12\x46\n\x07\x43opyJob\x12\x19.muster.v1.CopyJobRequest\x1a\x1a.muster.v1.CopyJobResponse\"\x04\xe8\x81&\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16muster/v1/replay.proto\x12\tmuster.v1\x1a\x17muster/v1/history.proto\x1a\x14muster/v1/jobs.proto\x1a\x16muster/v1/limits.proto\x1a\x16muster/v1/rights.proto\"\x95\x01\n\x0e\x43opyJobRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06new_id\x18\x02 \x01(\t\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\r\n\x05queue\x18\x04 \x01(\t\x12%\n\x08priority\x18\x05 \x01(\x0e\x32\x13.muster.v1.Priority\x12#\n\x07payload\x18\x06 \x01(\x0b\x32\x12.muster.v1.Payload\"3\n\x0f\x43opyJobResponse\x12 \n\x03job\x18\x01 \x01(\x0b\x32\x13.muster.v1.Enqueued\" \n\x11ReplayJobsRequest\x12\x0b\n\x03ids\x18\x01 \x03(\t\"7\n\x12ReplayJobsResponse\x12!\n\x04jobs\x18\x01 \x03(\x0b\x32\x13.muster.v1.Replayed\"L\n\x08Replayed\x12\x13\n\x0boriginal_id\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\"\xa4\x01\n\x12StartReplayRequest\x12\"\n\x04jobs\x18\x01 \x01(\x0b\x32\x14.muster.v1.EndedJobs\x12\"\n\x04rate\x18\x02 \x01(\x0b\x32\x14.muster.v1.RateLimit\x12\r\n\x05limit\x18\x03 \x01(\x04\x12\x15\n\rinclude_older\x18\x04 \x01(\x08\x12\x14\n\x07tenants\x18\x05 \x01(\tH\x00\x88\x01\x01\x42\n\n\x08_tenants\"!\n\x13StartReplayResponse\x12\n\n\x02id\x18\x01 \x01(\t2\xfc\x01\n\rReplayService\x12O\n\nReplayJobs\x12\x1c.muster.v1.ReplayJobsRequest\x1a\x1d.muster.v1.ReplayJobsResponse\"\x04\xe8\x81&\x06\x12R\n\x0bStartReplay\x12\x1d.muster.v1.StartReplayRequest\x1a\x1e.muster.v1.StartReplayResponse\"\x04\xe8\x81&\x06\x12\x46\n\x07\x43opyJob\x12\x19.muster.v1.CopyJobRequest\x1a\x1a.muster.v1.CopyJobResponse\"\x04\xe8\x81&\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -52,9 +52,9 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_REPLAYED']._serialized_start=428
   _globals['_REPLAYED']._serialized_end=504
   _globals['_STARTREPLAYREQUEST']._serialized_start=507
-  _globals['_STARTREPLAYREQUEST']._serialized_end=637
-  _globals['_STARTREPLAYRESPONSE']._serialized_start=639
-  _globals['_STARTREPLAYRESPONSE']._serialized_end=672
-  _globals['_REPLAYSERVICE']._serialized_start=675
-  _globals['_REPLAYSERVICE']._serialized_end=927
+  _globals['_STARTREPLAYREQUEST']._serialized_end=671
+  _globals['_STARTREPLAYRESPONSE']._serialized_start=673
+  _globals['_STARTREPLAYRESPONSE']._serialized_end=706
+  _globals['_REPLAYSERVICE']._serialized_start=709
+  _globals['_REPLAYSERVICE']._serialized_end=961
 # @@protoc_insertion_point(module_scope)

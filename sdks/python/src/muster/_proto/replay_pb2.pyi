@@ -56,16 +56,18 @@ class Replayed(_message.Message):
     def __init__(self, original_id: _Optional[str] = ..., id: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
 
 class StartReplayRequest(_message.Message):
-    __slots__ = ("jobs", "rate", "limit", "include_older")
+    __slots__ = ("jobs", "rate", "limit", "include_older", "tenants")
     JOBS_FIELD_NUMBER: _ClassVar[int]
     RATE_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     INCLUDE_OLDER_FIELD_NUMBER: _ClassVar[int]
+    TENANTS_FIELD_NUMBER: _ClassVar[int]
     jobs: _history_pb2.EndedJobs
     rate: _limits_pb2.RateLimit
     limit: int
     include_older: bool
-    def __init__(self, jobs: _Optional[_Union[_history_pb2.EndedJobs, _Mapping]] = ..., rate: _Optional[_Union[_limits_pb2.RateLimit, _Mapping]] = ..., limit: _Optional[int] = ..., include_older: bool = ...) -> None: ...
+    tenants: str
+    def __init__(self, jobs: _Optional[_Union[_history_pb2.EndedJobs, _Mapping]] = ..., rate: _Optional[_Union[_limits_pb2.RateLimit, _Mapping]] = ..., limit: _Optional[int] = ..., include_older: bool = ..., tenants: _Optional[str] = ...) -> None: ...
 
 class StartReplayResponse(_message.Message):
     __slots__ = ("id",)

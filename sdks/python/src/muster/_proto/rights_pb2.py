@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import descriptor_pb2 as google_dot_protobuf_dot_descriptor__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16muster/v1/rights.proto\x12\tmuster.v1\x1a google/protobuf/descriptor.proto*\xcd\x02\n\x05Right\x12\x15\n\x11RIGHT_UNSPECIFIED\x10\x00\x12\x0e\n\nRIGHT_FIND\x10\x01\x12\x0e\n\nRIGHT_READ\x10\x02\x12\x11\n\rRIGHT_ENQUEUE\x10\x03\x12\x10\n\x0cRIGHT_CANCEL\x10\x04\x12\x0e\n\nRIGHT_WORK\x10\x05\x12\x11\n\rRIGHT_OPERATE\x10\x06\x12\x0f\n\x0bRIGHT_LIMIT\x10\x07\x12\x13\n\x0fRIGHT_READ_KEYS\x10\x08\x12\x15\n\x11RIGHT_MANAGE_KEYS\x10\t\x12\x16\n\x12RIGHT_READ_CLUSTER\x10\n\x12\x18\n\x14RIGHT_MANAGE_TENANTS\x10\x0b\x12\x18\n\x14RIGHT_MANAGE_CLUSTER\x10\x0c\x12\x0f\n\x0bRIGHT_AUDIT\x10\r\x12\x12\n\x0eRIGHT_AUTOMATE\x10\x0e\x12\x17\n\x13RIGHT_READ_PAYLOADS\x10\x0f:A\n\x05right\x12\x1e.google.protobuf.MethodOptions\x18\x9d\xe0\x04 \x01(\x0e\x32\x10.muster.v1.Rightb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16muster/v1/rights.proto\x12\tmuster.v1\x1a google/protobuf/descriptor.proto*\xe7\x02\n\x05Right\x12\x15\n\x11RIGHT_UNSPECIFIED\x10\x00\x12\x0e\n\nRIGHT_FIND\x10\x01\x12\x0e\n\nRIGHT_READ\x10\x02\x12\x11\n\rRIGHT_ENQUEUE\x10\x03\x12\x10\n\x0cRIGHT_CANCEL\x10\x04\x12\x0e\n\nRIGHT_WORK\x10\x05\x12\x11\n\rRIGHT_OPERATE\x10\x06\x12\x0f\n\x0bRIGHT_LIMIT\x10\x07\x12\x13\n\x0fRIGHT_READ_KEYS\x10\x08\x12\x15\n\x11RIGHT_MANAGE_KEYS\x10\t\x12\x16\n\x12RIGHT_READ_CLUSTER\x10\n\x12\x18\n\x14RIGHT_MANAGE_TENANTS\x10\x0b\x12\x18\n\x14RIGHT_MANAGE_CLUSTER\x10\x0c\x12\x0f\n\x0bRIGHT_AUDIT\x10\r\x12\x12\n\x0eRIGHT_AUTOMATE\x10\x0e\x12\x17\n\x13RIGHT_READ_PAYLOADS\x10\x0f\x12\x18\n\x14RIGHT_CREATE_TENANTS\x10\x10:A\n\x05right\x12\x1e.google.protobuf.MethodOptions\x18\x9d\xe0\x04 \x01(\x0e\x32\x10.muster.v1.Rightb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,5 +33,5 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'muster._proto.rights_pb2', 
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_RIGHT']._serialized_start=72
-  _globals['_RIGHT']._serialized_end=405
+  _globals['_RIGHT']._serialized_end=431
 # @@protoc_insertion_point(module_scope)

@@ -23,6 +23,7 @@ class Right(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     RIGHT_AUDIT: _ClassVar[Right]
     RIGHT_AUTOMATE: _ClassVar[Right]
     RIGHT_READ_PAYLOADS: _ClassVar[Right]
+    RIGHT_CREATE_TENANTS: _ClassVar[Right]
 RIGHT_UNSPECIFIED: Right
 RIGHT_FIND: Right
 RIGHT_READ: Right
@@ -39,5 +40,6 @@ RIGHT_MANAGE_CLUSTER: Right
 RIGHT_AUDIT: Right
 RIGHT_AUTOMATE: Right
 RIGHT_READ_PAYLOADS: Right
+RIGHT_CREATE_TENANTS: Right
 RIGHT_FIELD_NUMBER: _ClassVar[int]
 right: _descriptor.FieldDescriptor

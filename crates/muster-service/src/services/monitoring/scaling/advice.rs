@@ -67,12 +67,12 @@ fn needed_slots(demands: &[Demand], target: Millis, slots_per_worker: u32) -> (f
     let busy = |demand: &Demand| demand.arrival_rate * seconds(demand.lane.mean_run.unwrap_or(0));
     let headroom = 1.0 + 1.0 / demands.iter().map(busy).sum::<f64>().max(1.0).sqrt();
     let limiter = |lane: &LaneLoad, limit: &LaneLimit| {
-        let tenant = if limit.level == LimitLevel::Cluster {
+        let tenant = if limit.level == LimitLevel::Cluster || limit.shared_by.is_some() {
             ALL_TENANTS
         } else {
             lane.tenant
         };
-        (tenant, limit.level, limit.name.clone())
+        (tenant, limit.level, limit.name.clone(), limit.shared_by.clone())
     };
     let mut utilisation: BTreeMap<_, f64> = BTreeMap::new();
     for demand in demands {

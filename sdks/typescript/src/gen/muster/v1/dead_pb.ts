@@ -19,7 +19,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file muster/v1/dead.proto.
  */
 export const file_muster_v1_dead: GenFile = /*@__PURE__*/
-  fileDesc("ChRtdXN0ZXIvdjEvZGVhZC5wcm90bxIJbXVzdGVyLnYxIvEBCglEZWFkR3JvdXASCgoCaWQYASABKAkSDAoEam9icxgCIAEoBBIsCghmaXJzdF9hdBgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASKwoHbGFzdF9hdBgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDAoEa2luZBgFIAEoCRIiCgVlcnJvchgGIAEoCzITLm11c3Rlci52MS5Kb2JFcnJvchITCgtsYXN0X2pvYl9pZBgHIAEoCRIWCg5jb21tb25fbWVzc2FnZRgIIAEoCRIQCghjaGlsZHJlbhgJIAEoCCJEChVMaXN0RGVhZEdyb3Vwc1JlcXVlc3QSKwoLY29uc2lzdGVuY3kYASABKA4yFi5tdXN0ZXIudjEuQ29uc2lzdGVuY3kiowEKFkxpc3REZWFkR3JvdXBzUmVzcG9uc2USJAoGZ3JvdXBzGAEgAygLMhQubXVzdGVyLnYxLkRlYWRHcm91cBITCgttb3JlX2dyb3VwcxgCIAEoBBIRCgltb3JlX2pvYnMYAyABKAQSEgoKaW5jb21wbGV0ZRgEIAEoCBInCglmcmVzaG5lc3MYBSABKAsyFC5tdXN0ZXIudjEuRnJlc2huZXNzIrkBChNTdGFydFJlZHJpdmVSZXF1ZXN0EiIKBGpvYnMYASABKAsyFC5tdXN0ZXIudjEuRW5kZWRKb2JzEiIKBHJhdGUYAiABKAsyFC5tdXN0ZXIudjEuUmF0ZUxpbWl0Eg0KBWxpbWl0GAMgASgEEiMKB3BheWxvYWQYBCABKAsyEi5tdXN0ZXIudjEuUGF5bG9hZBISCgptZXJnZV9qc29uGAUgASgJEhIKCmtlZXBfc3RlcHMYBiABKAgiIgoUU3RhcnRSZWRyaXZlUmVzcG9uc2USCgoCaWQYASABKAkixwIKB1JlZHJpdmUSCgoCaWQYASABKAkSIgoEam9icxgCIAEoCzIULm11c3Rlci52MS5FbmRlZEpvYnMSIgoEcmF0ZRgDIAEoCzIULm11c3Rlci52MS5SYXRlTGltaXQSDQoFbGltaXQYBCABKAQSDwoHcmV2aXZlZBgFIAEoBBITCgtub3RfcmV2aXZlZBgGIAEoBBINCgV3YWl0cxgHIAEoCRIsCghiZWd1bl9hdBgIIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLAoIZW5kZWRfYXQYCSABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEg8KB3N0b3BwZWQYCiABKAgSJwoHc2tpcHBlZBgLIAMoCzIWLm11c3Rlci52MS5Ta2lwcGVkSm9icxIOCgZyZXBsYXkYDCABKAgiTAoLU2tpcHBlZEpvYnMSDgoGcmVhc29uGAEgASgJEgwKBGpvYnMYAiABKAQSDgoGam9iX2lkGAMgASgJEg8KB21lc3NhZ2UYBCABKAkiFQoTTGlzdFJlZHJpdmVzUmVxdWVzdCI8ChRMaXN0UmVkcml2ZXNSZXNwb25zZRIkCghyZWRyaXZlcxgBIAMoCzISLm11c3Rlci52MS5SZWRyaXZlIiAKElN0b3BSZWRyaXZlUmVxdWVzdBIKCgJpZBgBIAEoCSIVChNTdG9wUmVkcml2ZVJlc3BvbnNlMu8CCg5EZWFkSm9iU2VydmljZRJbCg5MaXN0RGVhZEdyb3VwcxIgLm11c3Rlci52MS5MaXN0RGVhZEdyb3Vwc1JlcXVlc3QaIS5tdXN0ZXIudjEuTGlzdERlYWRHcm91cHNSZXNwb25zZSIE6IEmAhJVCgxTdGFydFJlZHJpdmUSHi5tdXN0ZXIudjEuU3RhcnRSZWRyaXZlUmVxdWVzdBofLm11c3Rlci52MS5TdGFydFJlZHJpdmVSZXNwb25zZSIE6IEmBhJVCgxMaXN0UmVkcml2ZXMSHi5tdXN0ZXIudjEuTGlzdFJlZHJpdmVzUmVxdWVzdBofLm11c3Rlci52MS5MaXN0UmVkcml2ZXNSZXNwb25zZSIE6IEmAhJSCgtTdG9wUmVkcml2ZRIdLm11c3Rlci52MS5TdG9wUmVkcml2ZVJlcXVlc3QaHi5tdXN0ZXIudjEuU3RvcFJlZHJpdmVSZXNwb25zZSIE6IEmBmIGcHJvdG8z", [file_google_protobuf_timestamp, file_muster_v1_history, file_muster_v1_jobs, file_muster_v1_limits, file_muster_v1_rights]);
+  fileDesc("ChRtdXN0ZXIvdjEvZGVhZC5wcm90bxIJbXVzdGVyLnYxIsgCCglEZWFkR3JvdXASCgoCaWQYASABKAkSDAoEam9icxgCIAEoBBIsCghmaXJzdF9hdBgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASKwoHbGFzdF9hdBgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDAoEa2luZBgFIAEoCRIiCgVlcnJvchgGIAEoCzITLm11c3Rlci52MS5Kb2JFcnJvchITCgtsYXN0X2pvYl9pZBgHIAEoCRIWCg5jb21tb25fbWVzc2FnZRgIIAEoCRIQCghjaGlsZHJlbhgJIAEoCBImCgd0ZW5hbnRzGAogAygLMhUubXVzdGVyLnYxLlRlbmFudEpvYnMSFAoMdGVuYW50X2NvdW50GAsgASgEEhcKD2xhc3Rfam9iX3RlbmFudBgMIAEoCSIqCgpUZW5hbnRKb2JzEg4KBnRlbmFudBgBIAEoCRIMCgRqb2JzGAIgASgEImYKFUxpc3REZWFkR3JvdXBzUmVxdWVzdBIrCgtjb25zaXN0ZW5jeRgBIAEoDjIWLm11c3Rlci52MS5Db25zaXN0ZW5jeRIUCgd0ZW5hbnRzGAIgASgJSACIAQFCCgoIX3RlbmFudHMiowEKFkxpc3REZWFkR3JvdXBzUmVzcG9uc2USJAoGZ3JvdXBzGAEgAygLMhQubXVzdGVyLnYxLkRlYWRHcm91cBITCgttb3JlX2dyb3VwcxgCIAEoBBIRCgltb3JlX2pvYnMYAyABKAQSEgoKaW5jb21wbGV0ZRgEIAEoCBInCglmcmVzaG5lc3MYBSABKAsyFC5tdXN0ZXIudjEuRnJlc2huZXNzItsBChNTdGFydFJlZHJpdmVSZXF1ZXN0EiIKBGpvYnMYASABKAsyFC5tdXN0ZXIudjEuRW5kZWRKb2JzEiIKBHJhdGUYAiABKAsyFC5tdXN0ZXIudjEuUmF0ZUxpbWl0Eg0KBWxpbWl0GAMgASgEEiMKB3BheWxvYWQYBCABKAsyEi5tdXN0ZXIudjEuUGF5bG9hZBISCgptZXJnZV9qc29uGAUgASgJEhIKCmtlZXBfc3RlcHMYBiABKAgSFAoHdGVuYW50cxgHIAEoCUgAiAEBQgoKCF90ZW5hbnRzIiIKFFN0YXJ0UmVkcml2ZVJlc3BvbnNlEgoKAmlkGAEgASgJIpMDCgdSZWRyaXZlEgoKAmlkGAEgASgJEiIKBGpvYnMYAiABKAsyFC5tdXN0ZXIudjEuRW5kZWRKb2JzEiIKBHJhdGUYAyABKAsyFC5tdXN0ZXIudjEuUmF0ZUxpbWl0Eg0KBWxpbWl0GAQgASgEEg8KB3Jldml2ZWQYBSABKAQSEwoLbm90X3Jldml2ZWQYBiABKAQSDQoFd2FpdHMYByABKAkSLAoIYmVndW5fYXQYCCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEiwKCGVuZGVkX2F0GAkgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIPCgdzdG9wcGVkGAogASgIEicKB3NraXBwZWQYCyADKAsyFi5tdXN0ZXIudjEuU2tpcHBlZEpvYnMSDgoGcmVwbGF5GAwgASgIEg8KB3RlbmFudHMYDSABKAkSGQoRcmVtYWluaW5nX3RlbmFudHMYDiADKAkSHgoWcmVtYWluaW5nX3RlbmFudF9jb3VudBgPIAEoBCJMCgtTa2lwcGVkSm9icxIOCgZyZWFzb24YASABKAkSDAoEam9icxgCIAEoBBIOCgZqb2JfaWQYAyABKAkSDwoHbWVzc2FnZRgEIAEoCSIVChNMaXN0UmVkcml2ZXNSZXF1ZXN0IjwKFExpc3RSZWRyaXZlc1Jlc3BvbnNlEiQKCHJlZHJpdmVzGAEgAygLMhIubXVzdGVyLnYxLlJlZHJpdmUiIAoSU3RvcFJlZHJpdmVSZXF1ZXN0EgoKAmlkGAEgASgJIhUKE1N0b3BSZWRyaXZlUmVzcG9uc2Uy7wIKDkRlYWRKb2JTZXJ2aWNlElsKDkxpc3REZWFkR3JvdXBzEiAubXVzdGVyLnYxLkxpc3REZWFkR3JvdXBzUmVxdWVzdBohLm11c3Rlci52MS5MaXN0RGVhZEdyb3Vwc1Jlc3BvbnNlIgTogSYCElUKDFN0YXJ0UmVkcml2ZRIeLm11c3Rlci52MS5TdGFydFJlZHJpdmVSZXF1ZXN0Gh8ubXVzdGVyLnYxLlN0YXJ0UmVkcml2ZVJlc3BvbnNlIgTogSYGElUKDExpc3RSZWRyaXZlcxIeLm11c3Rlci52MS5MaXN0UmVkcml2ZXNSZXF1ZXN0Gh8ubXVzdGVyLnYxLkxpc3RSZWRyaXZlc1Jlc3BvbnNlIgTogSYCElIKC1N0b3BSZWRyaXZlEh0ubXVzdGVyLnYxLlN0b3BSZWRyaXZlUmVxdWVzdBoeLm11c3Rlci52MS5TdG9wUmVkcml2ZVJlc3BvbnNlIgTogSYGYgZwcm90bzM", [file_google_protobuf_timestamp, file_muster_v1_history, file_muster_v1_jobs, file_muster_v1_limits, file_muster_v1_rights]);
 
 /**
  * @generated from message muster.v1.DeadGroup
@@ -69,6 +69,21 @@ export type DeadGroup = Message<"muster.v1.DeadGroup"> & {
    * @generated from field: bool children = 9;
    */
   children: boolean;
+
+  /**
+   * @generated from field: repeated muster.v1.TenantJobs tenants = 10;
+   */
+  tenants: TenantJobs[];
+
+  /**
+   * @generated from field: uint64 tenant_count = 11;
+   */
+  tenantCount: bigint;
+
+  /**
+   * @generated from field: string last_job_tenant = 12;
+   */
+  lastJobTenant: string;
 };
 
 /**
@@ -119,6 +134,21 @@ export type DeadGroupJson = {
    * @generated from field: bool children = 9;
    */
   children?: boolean;
+
+  /**
+   * @generated from field: repeated muster.v1.TenantJobs tenants = 10;
+   */
+  tenants?: TenantJobsJson[];
+
+  /**
+   * @generated from field: uint64 tenant_count = 11;
+   */
+  tenantCount?: string;
+
+  /**
+   * @generated from field: string last_job_tenant = 12;
+   */
+  lastJobTenant?: string;
 };
 
 /**
@@ -129,6 +159,43 @@ export const DeadGroupSchema: GenMessage<DeadGroup, {jsonType: DeadGroupJson}> =
   messageDesc(file_muster_v1_dead, 0);
 
 /**
+ * @generated from message muster.v1.TenantJobs
+ */
+export type TenantJobs = Message<"muster.v1.TenantJobs"> & {
+  /**
+   * @generated from field: string tenant = 1;
+   */
+  tenant: string;
+
+  /**
+   * @generated from field: uint64 jobs = 2;
+   */
+  jobs: bigint;
+};
+
+/**
+ * @generated from message muster.v1.TenantJobs
+ */
+export type TenantJobsJson = {
+  /**
+   * @generated from field: string tenant = 1;
+   */
+  tenant?: string;
+
+  /**
+   * @generated from field: uint64 jobs = 2;
+   */
+  jobs?: string;
+};
+
+/**
+ * Describes the message muster.v1.TenantJobs.
+ * Use `create(TenantJobsSchema)` to create a new message.
+ */
+export const TenantJobsSchema: GenMessage<TenantJobs, {jsonType: TenantJobsJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_dead, 1);
+
+/**
  * @generated from message muster.v1.ListDeadGroupsRequest
  */
 export type ListDeadGroupsRequest = Message<"muster.v1.ListDeadGroupsRequest"> & {
@@ -136,6 +203,11 @@ export type ListDeadGroupsRequest = Message<"muster.v1.ListDeadGroupsRequest"> &
    * @generated from field: muster.v1.Consistency consistency = 1;
    */
   consistency: Consistency;
+
+  /**
+   * @generated from field: optional string tenants = 2;
+   */
+  tenants?: string | undefined;
 };
 
 /**
@@ -146,6 +218,11 @@ export type ListDeadGroupsRequestJson = {
    * @generated from field: muster.v1.Consistency consistency = 1;
    */
   consistency?: ConsistencyJson;
+
+  /**
+   * @generated from field: optional string tenants = 2;
+   */
+  tenants?: string;
 };
 
 /**
@@ -153,7 +230,7 @@ export type ListDeadGroupsRequestJson = {
  * Use `create(ListDeadGroupsRequestSchema)` to create a new message.
  */
 export const ListDeadGroupsRequestSchema: GenMessage<ListDeadGroupsRequest, {jsonType: ListDeadGroupsRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_dead, 1);
+  messageDesc(file_muster_v1_dead, 2);
 
 /**
  * @generated from message muster.v1.ListDeadGroupsResponse
@@ -220,7 +297,7 @@ export type ListDeadGroupsResponseJson = {
  * Use `create(ListDeadGroupsResponseSchema)` to create a new message.
  */
 export const ListDeadGroupsResponseSchema: GenMessage<ListDeadGroupsResponse, {jsonType: ListDeadGroupsResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_dead, 2);
+  messageDesc(file_muster_v1_dead, 3);
 
 /**
  * @generated from message muster.v1.StartRedriveRequest
@@ -255,6 +332,11 @@ export type StartRedriveRequest = Message<"muster.v1.StartRedriveRequest"> & {
    * @generated from field: bool keep_steps = 6;
    */
   keepSteps: boolean;
+
+  /**
+   * @generated from field: optional string tenants = 7;
+   */
+  tenants?: string | undefined;
 };
 
 /**
@@ -290,6 +372,11 @@ export type StartRedriveRequestJson = {
    * @generated from field: bool keep_steps = 6;
    */
   keepSteps?: boolean;
+
+  /**
+   * @generated from field: optional string tenants = 7;
+   */
+  tenants?: string;
 };
 
 /**
@@ -297,7 +384,7 @@ export type StartRedriveRequestJson = {
  * Use `create(StartRedriveRequestSchema)` to create a new message.
  */
 export const StartRedriveRequestSchema: GenMessage<StartRedriveRequest, {jsonType: StartRedriveRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_dead, 3);
+  messageDesc(file_muster_v1_dead, 4);
 
 /**
  * @generated from message muster.v1.StartRedriveResponse
@@ -324,7 +411,7 @@ export type StartRedriveResponseJson = {
  * Use `create(StartRedriveResponseSchema)` to create a new message.
  */
 export const StartRedriveResponseSchema: GenMessage<StartRedriveResponse, {jsonType: StartRedriveResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_dead, 4);
+  messageDesc(file_muster_v1_dead, 5);
 
 /**
  * @generated from message muster.v1.Redrive
@@ -389,6 +476,21 @@ export type Redrive = Message<"muster.v1.Redrive"> & {
    * @generated from field: bool replay = 12;
    */
   replay: boolean;
+
+  /**
+   * @generated from field: string tenants = 13;
+   */
+  tenants: string;
+
+  /**
+   * @generated from field: repeated string remaining_tenants = 14;
+   */
+  remainingTenants: string[];
+
+  /**
+   * @generated from field: uint64 remaining_tenant_count = 15;
+   */
+  remainingTenantCount: bigint;
 };
 
 /**
@@ -454,6 +556,21 @@ export type RedriveJson = {
    * @generated from field: bool replay = 12;
    */
   replay?: boolean;
+
+  /**
+   * @generated from field: string tenants = 13;
+   */
+  tenants?: string;
+
+  /**
+   * @generated from field: repeated string remaining_tenants = 14;
+   */
+  remainingTenants?: string[];
+
+  /**
+   * @generated from field: uint64 remaining_tenant_count = 15;
+   */
+  remainingTenantCount?: string;
 };
 
 /**
@@ -461,7 +578,7 @@ export type RedriveJson = {
  * Use `create(RedriveSchema)` to create a new message.
  */
 export const RedriveSchema: GenMessage<Redrive, {jsonType: RedriveJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_dead, 5);
+  messageDesc(file_muster_v1_dead, 6);
 
 /**
  * @generated from message muster.v1.SkippedJobs
@@ -518,7 +635,7 @@ export type SkippedJobsJson = {
  * Use `create(SkippedJobsSchema)` to create a new message.
  */
 export const SkippedJobsSchema: GenMessage<SkippedJobs, {jsonType: SkippedJobsJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_dead, 6);
+  messageDesc(file_muster_v1_dead, 7);
 
 /**
  * @generated from message muster.v1.ListRedrivesRequest
@@ -537,7 +654,7 @@ export type ListRedrivesRequestJson = {
  * Use `create(ListRedrivesRequestSchema)` to create a new message.
  */
 export const ListRedrivesRequestSchema: GenMessage<ListRedrivesRequest, {jsonType: ListRedrivesRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_dead, 7);
+  messageDesc(file_muster_v1_dead, 8);
 
 /**
  * @generated from message muster.v1.ListRedrivesResponse
@@ -564,7 +681,7 @@ export type ListRedrivesResponseJson = {
  * Use `create(ListRedrivesResponseSchema)` to create a new message.
  */
 export const ListRedrivesResponseSchema: GenMessage<ListRedrivesResponse, {jsonType: ListRedrivesResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_dead, 8);
+  messageDesc(file_muster_v1_dead, 9);
 
 /**
  * @generated from message muster.v1.StopRedriveRequest
@@ -591,7 +708,7 @@ export type StopRedriveRequestJson = {
  * Use `create(StopRedriveRequestSchema)` to create a new message.
  */
 export const StopRedriveRequestSchema: GenMessage<StopRedriveRequest, {jsonType: StopRedriveRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_dead, 9);
+  messageDesc(file_muster_v1_dead, 10);
 
 /**
  * @generated from message muster.v1.StopRedriveResponse
@@ -610,7 +727,7 @@ export type StopRedriveResponseJson = {
  * Use `create(StopRedriveResponseSchema)` to create a new message.
  */
 export const StopRedriveResponseSchema: GenMessage<StopRedriveResponse, {jsonType: StopRedriveResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_dead, 10);
+  messageDesc(file_muster_v1_dead, 11);
 
 /**
  * @generated from service muster.v1.DeadJobService

@@ -6,7 +6,7 @@ import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegen
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Duration, DurationJson, Timestamp, TimestampJson } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_duration, file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
-import type { JobOrigin, JobOriginJson, JobState, JobStateJson, Payload, PayloadJson } from "./jobs_pb.js";
+import type { JobOrigin, JobOriginJson, JobSpec, JobSpecJson, JobState, JobStateJson, Payload, PayloadJson } from "./jobs_pb.js";
 import { file_muster_v1_jobs } from "./jobs_pb.js";
 import { file_muster_v1_rights } from "./rights_pb.js";
 import type { Message } from "@bufbuild/protobuf";
@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file muster/v1/history.proto.
  */
 export const file_muster_v1_history: GenFile = /*@__PURE__*/
-  fileDesc("ChdtdXN0ZXIvdjEvaGlzdG9yeS5wcm90bxIJbXVzdGVyLnYxIjQKCVJldGVudGlvbhInCgVydWxlcxgBIAMoCzIYLm11c3Rlci52MS5SZXRlbnRpb25SdWxlInkKDVJldGVudGlvblJ1bGUSDAoEa2luZBgBIAEoCRIiCgVzdGF0ZRgCIAEoDjITLm11c3Rlci52MS5Kb2JTdGF0ZRInCgR0aW1lGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg0KBXF1ZXVlGAQgASgJIhMKEUdldEhpc3RvcnlSZXF1ZXN0IjkKEkdldEhpc3RvcnlSZXNwb25zZRIjCgdoaXN0b3J5GAEgASgLMhIubXVzdGVyLnYxLkhpc3RvcnkimgEKB0hpc3RvcnkSJwoJcmV0ZW50aW9uGAEgASgLMhQubXVzdGVyLnYxLlJldGVudGlvbhIUCgxkaXNrX3BlcmNlbnQYAiABKA0SEQoJYnl0ZXNfbWF4GAMgASgEEi4KCnN0b3BwZWRfYXQYBCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEg0KBWJ5dGVzGAUgASgEIo4BChFTZXRIaXN0b3J5UmVxdWVzdBInCglyZXRlbnRpb24YASABKAsyFC5tdXN0ZXIudjEuUmV0ZW50aW9uEhkKDGRpc2tfcGVyY2VudBgCIAEoDUgAiAEBEhYKCWJ5dGVzX21heBgDIAEoBEgBiAEBQg8KDV9kaXNrX3BlcmNlbnRCDAoKX2J5dGVzX21heCI5ChJTZXRIaXN0b3J5UmVzcG9uc2USIwoHaGlzdG9yeRgBIAEoCzISLm11c3Rlci52MS5IaXN0b3J5Is0CCglFbmRlZEpvYnMSDQoFcXVldWUYASABKAkSDAoEa2luZBgCIAEoCRIjCgZzdGF0ZXMYAyADKA4yEy5tdXN0ZXIudjEuSm9iU3RhdGUSLgoKZW5kZWRfZnJvbRgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASMAoMZW5kZWRfYmVmb3JlGAUgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBILCgN0YWcYBiABKAkSFgoOY29ycmVsYXRpb25faWQYByABKAkSDQoFZ3JvdXAYCCABKAkSFAoMbm90X3JlZHJpdmVuGAkgASgIEg0KBWFzX29mGAogASgEEg0KBWJhdGNoGFogASgJEg4KBnBhcmVudBhbIAEoCRIkCgZvcmlnaW4YXCABKA4yFC5tdXN0ZXIudjEuSm9iT3JpZ2luIjkKE1B1cmdlSGlzdG9yeVJlcXVlc3QSIgoEam9icxgBIAEoCzIULm11c3Rlci52MS5FbmRlZEpvYnMiFgoUUHVyZ2VIaXN0b3J5UmVzcG9uc2UiYAoTQ291bnRIaXN0b3J5UmVxdWVzdBIiCgRqb2JzGAEgASgLMhQubXVzdGVyLnYxLkVuZGVkSm9icxISCgpwYWdlX3Rva2VuGAIgASgJEhEKCXB1cmdlYWJsZRgDIAEoCCJMChRDb3VudEhpc3RvcnlSZXNwb25zZRIMCgRqb2JzGAEgASgEEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRINCgVhc19vZhgDIAEoBCJrCgZSZWNvcmQSDAoEa2luZBgBIAEoCRILCgNrZXkYAiABKAkSIwoHcGF5bG9hZBgDIAEoCzISLm11c3Rlci52MS5QYXlsb2FkEhIKCnJlc3RyaWN0ZWQYBCABKAgSDQoFbm9uY2UYBSABKAYiNwoSV3JpdGVSZWNvcmRSZXF1ZXN0EiEKBnJlY29yZBgBIAEoCzIRLm11c3Rlci52MS5SZWNvcmQiFQoTV3JpdGVSZWNvcmRSZXNwb25zZSKSAQoSUmVhZFJlY29yZHNSZXF1ZXN0EgwKBGtpbmQYASABKAkSCwoDa2V5GAIgASgJEg4KBmN1cnNvchgDIAEoCRIoCgVzaW5jZRgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhInCgR3YWl0GAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIkkKE1JlYWRSZWNvcmRzUmVzcG9uc2USIgoHcmVjb3JkcxgBIAMoCzIRLm11c3Rlci52MS5SZWNvcmQSDgoGY3Vyc29yGAIgASgJMogECg5IaXN0b3J5U2VydmljZRJPCgpHZXRIaXN0b3J5EhwubXVzdGVyLnYxLkdldEhpc3RvcnlSZXF1ZXN0Gh0ubXVzdGVyLnYxLkdldEhpc3RvcnlSZXNwb25zZSIE6IEmAhJPCgpTZXRIaXN0b3J5EhwubXVzdGVyLnYxLlNldEhpc3RvcnlSZXF1ZXN0Gh0ubXVzdGVyLnYxLlNldEhpc3RvcnlSZXNwb25zZSIE6IEmCxJVCgxQdXJnZUhpc3RvcnkSHi5tdXN0ZXIudjEuUHVyZ2VIaXN0b3J5UmVxdWVzdBofLm11c3Rlci52MS5QdXJnZUhpc3RvcnlSZXNwb25zZSIE6IEmBhJVCgxDb3VudEhpc3RvcnkSHi5tdXN0ZXIudjEuQ291bnRIaXN0b3J5UmVxdWVzdBofLm11c3Rlci52MS5Db3VudEhpc3RvcnlSZXNwb25zZSIE6IEmAhJSCgtXcml0ZVJlY29yZBIdLm11c3Rlci52MS5Xcml0ZVJlY29yZFJlcXVlc3QaHi5tdXN0ZXIudjEuV3JpdGVSZWNvcmRSZXNwb25zZSIE6IEmDxJSCgtSZWFkUmVjb3JkcxIdLm11c3Rlci52MS5SZWFkUmVjb3Jkc1JlcXVlc3QaHi5tdXN0ZXIudjEuUmVhZFJlY29yZHNSZXNwb25zZSIE6IEmD2IGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_muster_v1_jobs, file_muster_v1_rights]);
+  fileDesc("ChdtdXN0ZXIvdjEvaGlzdG9yeS5wcm90bxIJbXVzdGVyLnYxIjQKCVJldGVudGlvbhInCgVydWxlcxgBIAMoCzIYLm11c3Rlci52MS5SZXRlbnRpb25SdWxlInkKDVJldGVudGlvblJ1bGUSDAoEa2luZBgBIAEoCRIiCgVzdGF0ZRgCIAEoDjITLm11c3Rlci52MS5Kb2JTdGF0ZRInCgR0aW1lGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg0KBXF1ZXVlGAQgASgJIhMKEUdldEhpc3RvcnlSZXF1ZXN0IjkKEkdldEhpc3RvcnlSZXNwb25zZRIjCgdoaXN0b3J5GAEgASgLMhIubXVzdGVyLnYxLkhpc3RvcnkimgEKB0hpc3RvcnkSJwoJcmV0ZW50aW9uGAEgASgLMhQubXVzdGVyLnYxLlJldGVudGlvbhIUCgxkaXNrX3BlcmNlbnQYAiABKA0SEQoJYnl0ZXNfbWF4GAMgASgEEi4KCnN0b3BwZWRfYXQYBCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEg0KBWJ5dGVzGAUgASgEIo4BChFTZXRIaXN0b3J5UmVxdWVzdBInCglyZXRlbnRpb24YASABKAsyFC5tdXN0ZXIudjEuUmV0ZW50aW9uEhkKDGRpc2tfcGVyY2VudBgCIAEoDUgAiAEBEhYKCWJ5dGVzX21heBgDIAEoBEgBiAEBQg8KDV9kaXNrX3BlcmNlbnRCDAoKX2J5dGVzX21heCI5ChJTZXRIaXN0b3J5UmVzcG9uc2USIwoHaGlzdG9yeRgBIAEoCzISLm11c3Rlci52MS5IaXN0b3J5Is0CCglFbmRlZEpvYnMSDQoFcXVldWUYASABKAkSDAoEa2luZBgCIAEoCRIjCgZzdGF0ZXMYAyADKA4yEy5tdXN0ZXIudjEuSm9iU3RhdGUSLgoKZW5kZWRfZnJvbRgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASMAoMZW5kZWRfYmVmb3JlGAUgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBILCgN0YWcYBiABKAkSFgoOY29ycmVsYXRpb25faWQYByABKAkSDQoFZ3JvdXAYCCABKAkSFAoMbm90X3JlZHJpdmVuGAkgASgIEg0KBWFzX29mGAogASgEEg0KBWJhdGNoGFogASgJEg4KBnBhcmVudBhbIAEoCRIkCgZvcmlnaW4YXCABKA4yFC5tdXN0ZXIudjEuSm9iT3JpZ2luIjkKE1B1cmdlSGlzdG9yeVJlcXVlc3QSIgoEam9icxgBIAEoCzIULm11c3Rlci52MS5FbmRlZEpvYnMiFgoUUHVyZ2VIaXN0b3J5UmVzcG9uc2UiYAoTQ291bnRIaXN0b3J5UmVxdWVzdBIiCgRqb2JzGAEgASgLMhQubXVzdGVyLnYxLkVuZGVkSm9icxISCgpwYWdlX3Rva2VuGAIgASgJEhEKCXB1cmdlYWJsZRgDIAEoCCJMChRDb3VudEhpc3RvcnlSZXNwb25zZRIMCgRqb2JzGAEgASgEEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRINCgVhc19vZhgDIAEoBCJrCgZSZWNvcmQSDAoEa2luZBgBIAEoCRILCgNrZXkYAiABKAkSIwoHcGF5bG9hZBgDIAEoCzISLm11c3Rlci52MS5QYXlsb2FkEhIKCnJlc3RyaWN0ZWQYBCABKAgSDQoFbm9uY2UYBSABKAYiNwoSV3JpdGVSZWNvcmRSZXF1ZXN0EiEKBnJlY29yZBgBIAEoCzIRLm11c3Rlci52MS5SZWNvcmQiFQoTV3JpdGVSZWNvcmRSZXNwb25zZSKIAQoTU3RvcmVSZWNvcmRzUmVxdWVzdBIjCgdyZWNvcmRzGAEgAygLMhIubXVzdGVyLnYxLkpvYlNwZWMSMAoNbWluX3JldGVudGlvbhgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIaChJvdXRsaXZlX2NvcnJlbGF0ZWQYAyABKAgiFgoUU3RvcmVSZWNvcmRzUmVzcG9uc2UikgEKElJlYWRSZWNvcmRzUmVxdWVzdBIMCgRraW5kGAEgASgJEgsKA2tleRgCIAEoCRIOCgZjdXJzb3IYAyABKAkSKAoFc2luY2UYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJwoEd2FpdBgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJJChNSZWFkUmVjb3Jkc1Jlc3BvbnNlEiIKB3JlY29yZHMYASADKAsyES5tdXN0ZXIudjEuUmVjb3JkEg4KBmN1cnNvchgCIAEoCTLfBAoOSGlzdG9yeVNlcnZpY2USTwoKR2V0SGlzdG9yeRIcLm11c3Rlci52MS5HZXRIaXN0b3J5UmVxdWVzdBodLm11c3Rlci52MS5HZXRIaXN0b3J5UmVzcG9uc2UiBOiBJgISTwoKU2V0SGlzdG9yeRIcLm11c3Rlci52MS5TZXRIaXN0b3J5UmVxdWVzdBodLm11c3Rlci52MS5TZXRIaXN0b3J5UmVzcG9uc2UiBOiBJgsSVQoMUHVyZ2VIaXN0b3J5Eh4ubXVzdGVyLnYxLlB1cmdlSGlzdG9yeVJlcXVlc3QaHy5tdXN0ZXIudjEuUHVyZ2VIaXN0b3J5UmVzcG9uc2UiBOiBJgYSVQoMQ291bnRIaXN0b3J5Eh4ubXVzdGVyLnYxLkNvdW50SGlzdG9yeVJlcXVlc3QaHy5tdXN0ZXIudjEuQ291bnRIaXN0b3J5UmVzcG9uc2UiBOiBJgISUgoLV3JpdGVSZWNvcmQSHS5tdXN0ZXIudjEuV3JpdGVSZWNvcmRSZXF1ZXN0Gh4ubXVzdGVyLnYxLldyaXRlUmVjb3JkUmVzcG9uc2UiBOiBJg8SUgoLUmVhZFJlY29yZHMSHS5tdXN0ZXIudjEuUmVhZFJlY29yZHNSZXF1ZXN0Gh4ubXVzdGVyLnYxLlJlYWRSZWNvcmRzUmVzcG9uc2UiBOiBJg8SVQoMU3RvcmVSZWNvcmRzEh4ubXVzdGVyLnYxLlN0b3JlUmVjb3Jkc1JlcXVlc3QaHy5tdXN0ZXIudjEuU3RvcmVSZWNvcmRzUmVzcG9uc2UiBOiBJgNiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_muster_v1_jobs, file_muster_v1_rights]);
 
 /**
  * @generated from message muster.v1.Retention
@@ -689,6 +689,72 @@ export const WriteRecordResponseSchema: GenMessage<WriteRecordResponse, {jsonTyp
   messageDesc(file_muster_v1_history, 14);
 
 /**
+ * @generated from message muster.v1.StoreRecordsRequest
+ */
+export type StoreRecordsRequest = Message<"muster.v1.StoreRecordsRequest"> & {
+  /**
+   * @generated from field: repeated muster.v1.JobSpec records = 1;
+   */
+  records: JobSpec[];
+
+  /**
+   * @generated from field: google.protobuf.Duration min_retention = 2;
+   */
+  minRetention?: Duration | undefined;
+
+  /**
+   * @generated from field: bool outlive_correlated = 3;
+   */
+  outliveCorrelated: boolean;
+};
+
+/**
+ * @generated from message muster.v1.StoreRecordsRequest
+ */
+export type StoreRecordsRequestJson = {
+  /**
+   * @generated from field: repeated muster.v1.JobSpec records = 1;
+   */
+  records?: JobSpecJson[];
+
+  /**
+   * @generated from field: google.protobuf.Duration min_retention = 2;
+   */
+  minRetention?: DurationJson;
+
+  /**
+   * @generated from field: bool outlive_correlated = 3;
+   */
+  outliveCorrelated?: boolean;
+};
+
+/**
+ * Describes the message muster.v1.StoreRecordsRequest.
+ * Use `create(StoreRecordsRequestSchema)` to create a new message.
+ */
+export const StoreRecordsRequestSchema: GenMessage<StoreRecordsRequest, {jsonType: StoreRecordsRequestJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_history, 15);
+
+/**
+ * @generated from message muster.v1.StoreRecordsResponse
+ */
+export type StoreRecordsResponse = Message<"muster.v1.StoreRecordsResponse"> & {
+};
+
+/**
+ * @generated from message muster.v1.StoreRecordsResponse
+ */
+export type StoreRecordsResponseJson = {
+};
+
+/**
+ * Describes the message muster.v1.StoreRecordsResponse.
+ * Use `create(StoreRecordsResponseSchema)` to create a new message.
+ */
+export const StoreRecordsResponseSchema: GenMessage<StoreRecordsResponse, {jsonType: StoreRecordsResponseJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_history, 16);
+
+/**
  * @generated from message muster.v1.ReadRecordsRequest
  */
 export type ReadRecordsRequest = Message<"muster.v1.ReadRecordsRequest"> & {
@@ -753,7 +819,7 @@ export type ReadRecordsRequestJson = {
  * Use `create(ReadRecordsRequestSchema)` to create a new message.
  */
 export const ReadRecordsRequestSchema: GenMessage<ReadRecordsRequest, {jsonType: ReadRecordsRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_history, 15);
+  messageDesc(file_muster_v1_history, 17);
 
 /**
  * @generated from message muster.v1.ReadRecordsResponse
@@ -790,7 +856,7 @@ export type ReadRecordsResponseJson = {
  * Use `create(ReadRecordsResponseSchema)` to create a new message.
  */
 export const ReadRecordsResponseSchema: GenMessage<ReadRecordsResponse, {jsonType: ReadRecordsResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_history, 16);
+  messageDesc(file_muster_v1_history, 18);
 
 /**
  * @generated from service muster.v1.HistoryService
@@ -843,6 +909,14 @@ export const HistoryService: GenService<{
     methodKind: "unary";
     input: typeof ReadRecordsRequestSchema;
     output: typeof ReadRecordsResponseSchema;
+  },
+  /**
+   * @generated from rpc muster.v1.HistoryService.StoreRecords
+   */
+  storeRecords: {
+    methodKind: "unary";
+    input: typeof StoreRecordsRequestSchema;
+    output: typeof StoreRecordsResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_muster_v1_history, 0);

@@ -14,7 +14,44 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file muster/v1/identity.proto.
  */
 export const file_muster_v1_identity: GenFile = /*@__PURE__*/
-  fileDesc("ChhtdXN0ZXIvdjEvaWRlbnRpdHkucHJvdG8SCW11c3Rlci52MSI2CgVHcmFudBIOCgZ0ZW5hbnQYASABKAkSHQoEcm9sZRgCIAEoDjIPLm11c3Rlci52MS5Sb2xlIs4BCgNLZXkSCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRIgCgZncmFudHMYAyADKAsyEC5tdXN0ZXIudjEuR3JhbnQSLgoKY3JlYXRlZF9hdBgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLgoKZXhwaXJlc19hdBgFIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASKwoHdXNlZF9hdBgGIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiagoQQ3JlYXRlS2V5UmVxdWVzdBIMCgRuYW1lGAEgASgJEiAKBmdyYW50cxgCIAMoCzIQLm11c3Rlci52MS5HcmFudBImCgN0dGwYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24iaAoRQ3JlYXRlS2V5UmVzcG9uc2USDgoGc2VjcmV0GAEgASgJEhsKA2tleRgCIAEoCzIOLm11c3Rlci52MS5LZXkSJgoDc3FzGAMgASgLMhkubXVzdGVyLnYxLlNxc0NyZWRlbnRpYWxzIkIKDlNxc0NyZWRlbnRpYWxzEhUKDWFjY2Vzc19rZXlfaWQYASABKAkSGQoRc2VjcmV0X2FjY2Vzc19rZXkYAiABKAkiSAoPTGlzdEtleXNSZXF1ZXN0EhMKC2FsbF90ZW5hbnRzGAEgASgIEhEKCXBhZ2Vfc2l6ZRgCIAEoDRINCgVhZnRlchgDIAEoCSI+ChBMaXN0S2V5c1Jlc3BvbnNlEhwKBGtleXMYASADKAsyDi5tdXN0ZXIudjEuS2V5EgwKBG1vcmUYAiABKAgiHgoQUmV2b2tlS2V5UmVxdWVzdBIKCgJpZBgBIAEoCSITChFSZXZva2VLZXlSZXNwb25zZSISChBHZXRDYWxsZXJSZXF1ZXN0InAKEUdldENhbGxlclJlc3BvbnNlEgwKBG5hbWUYASABKAkSDgoGdGVuYW50GAIgASgJEiAKBnJpZ2h0cxgDIAMoDjIQLm11c3Rlci52MS5SaWdodBIbChNkYXNoYm9hcmRfcmVhZF9vbmx5GAQgASgIKrsBCgRSb2xlEhQKEFJPTEVfVU5TUEVDSUZJRUQQABIPCgtST0xFX1ZJRVdFUhABEhEKDVJPTEVfUFJPRFVDRVIQAhIPCgtST0xFX1dPUktFUhADEhEKDVJPTEVfT1BFUkFUT1IQBBIVChFST0xFX1RFTkFOVF9BRE1JThAFEhYKElJPTEVfQ0xVU1RFUl9BRE1JThAGEhAKDFJPTEVfQVVESVRPUhAHEhQKEFJPTEVfQVBQTElDQVRJT04QCDLBAgoKS2V5U2VydmljZRJMCglDcmVhdGVLZXkSGy5tdXN0ZXIudjEuQ3JlYXRlS2V5UmVxdWVzdBocLm11c3Rlci52MS5DcmVhdGVLZXlSZXNwb25zZSIE6IEmCRJJCghMaXN0S2V5cxIaLm11c3Rlci52MS5MaXN0S2V5c1JlcXVlc3QaGy5tdXN0ZXIudjEuTGlzdEtleXNSZXNwb25zZSIE6IEmCBJMCglSZXZva2VLZXkSGy5tdXN0ZXIudjEuUmV2b2tlS2V5UmVxdWVzdBocLm11c3Rlci52MS5SZXZva2VLZXlSZXNwb25zZSIE6IEmCRJMCglHZXRDYWxsZXISGy5tdXN0ZXIudjEuR2V0Q2FsbGVyUmVxdWVzdBocLm11c3Rlci52MS5HZXRDYWxsZXJSZXNwb25zZSIE6IEmAWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_muster_v1_rights]);
+  fileDesc("ChhtdXN0ZXIvdjEvaWRlbnRpdHkucHJvdG8SCW11c3Rlci52MSIwCgxQcm92aXNpb25pbmcSDgoGcHJlZml4GAEgASgJEhAKCHRlbXBsYXRlGAIgASgJIjYKBUdyYW50Eg4KBnRlbmFudBgBIAEoCRIdCgRyb2xlGAIgASgOMg8ubXVzdGVyLnYxLlJvbGUi/QEKA0tleRIKCgJpZBgBIAEoCRIMCgRuYW1lGAIgASgJEiAKBmdyYW50cxgDIAMoCzIQLm11c3Rlci52MS5HcmFudBIuCgpjcmVhdGVkX2F0GAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIuCgpleHBpcmVzX2F0GAUgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIrCgd1c2VkX2F0GAYgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBItCgxwcm92aXNpb25pbmcYByABKAsyFy5tdXN0ZXIudjEuUHJvdmlzaW9uaW5nIpkBChBDcmVhdGVLZXlSZXF1ZXN0EgwKBG5hbWUYASABKAkSIAoGZ3JhbnRzGAIgAygLMhAubXVzdGVyLnYxLkdyYW50EiYKA3R0bBgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhItCgxwcm92aXNpb25pbmcYBCABKAsyFy5tdXN0ZXIudjEuUHJvdmlzaW9uaW5nImgKEUNyZWF0ZUtleVJlc3BvbnNlEg4KBnNlY3JldBgBIAEoCRIbCgNrZXkYAiABKAsyDi5tdXN0ZXIudjEuS2V5EiYKA3NxcxgDIAEoCzIZLm11c3Rlci52MS5TcXNDcmVkZW50aWFscyJCCg5TcXNDcmVkZW50aWFscxIVCg1hY2Nlc3Nfa2V5X2lkGAEgASgJEhkKEXNlY3JldF9hY2Nlc3Nfa2V5GAIgASgJIkgKD0xpc3RLZXlzUmVxdWVzdBITCgthbGxfdGVuYW50cxgBIAEoCBIRCglwYWdlX3NpemUYAiABKA0SDQoFYWZ0ZXIYAyABKAkiPgoQTGlzdEtleXNSZXNwb25zZRIcCgRrZXlzGAEgAygLMg4ubXVzdGVyLnYxLktleRIMCgRtb3JlGAIgASgIIh4KEFJldm9rZUtleVJlcXVlc3QSCgoCaWQYASABKAkiEwoRUmV2b2tlS2V5UmVzcG9uc2UiEgoQR2V0Q2FsbGVyUmVxdWVzdCJwChFHZXRDYWxsZXJSZXNwb25zZRIMCgRuYW1lGAEgASgJEg4KBnRlbmFudBgCIAEoCRIgCgZyaWdodHMYAyADKA4yEC5tdXN0ZXIudjEuUmlnaHQSGwoTZGFzaGJvYXJkX3JlYWRfb25seRgEIAEoCCrRAQoEUm9sZRIUChBST0xFX1VOU1BFQ0lGSUVEEAASDwoLUk9MRV9WSUVXRVIQARIRCg1ST0xFX1BST0RVQ0VSEAISDwoLUk9MRV9XT1JLRVIQAxIRCg1ST0xFX09QRVJBVE9SEAQSFQoRUk9MRV9URU5BTlRfQURNSU4QBRIWChJST0xFX0NMVVNURVJfQURNSU4QBhIQCgxST0xFX0FVRElUT1IQBxIUChBST0xFX0FQUExJQ0FUSU9OEAgSFAoQUk9MRV9QUk9WSVNJT05FUhAJMsECCgpLZXlTZXJ2aWNlEkwKCUNyZWF0ZUtleRIbLm11c3Rlci52MS5DcmVhdGVLZXlSZXF1ZXN0GhwubXVzdGVyLnYxLkNyZWF0ZUtleVJlc3BvbnNlIgTogSYJEkkKCExpc3RLZXlzEhoubXVzdGVyLnYxLkxpc3RLZXlzUmVxdWVzdBobLm11c3Rlci52MS5MaXN0S2V5c1Jlc3BvbnNlIgTogSYIEkwKCVJldm9rZUtleRIbLm11c3Rlci52MS5SZXZva2VLZXlSZXF1ZXN0GhwubXVzdGVyLnYxLlJldm9rZUtleVJlc3BvbnNlIgTogSYJEkwKCUdldENhbGxlchIbLm11c3Rlci52MS5HZXRDYWxsZXJSZXF1ZXN0GhwubXVzdGVyLnYxLkdldENhbGxlclJlc3BvbnNlIgTogSYBYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_muster_v1_rights]);
+
+/**
+ * @generated from message muster.v1.Provisioning
+ */
+export type Provisioning = Message<"muster.v1.Provisioning"> & {
+  /**
+   * @generated from field: string prefix = 1;
+   */
+  prefix: string;
+
+  /**
+   * @generated from field: string template = 2;
+   */
+  template: string;
+};
+
+/**
+ * @generated from message muster.v1.Provisioning
+ */
+export type ProvisioningJson = {
+  /**
+   * @generated from field: string prefix = 1;
+   */
+  prefix?: string;
+
+  /**
+   * @generated from field: string template = 2;
+   */
+  template?: string;
+};
+
+/**
+ * Describes the message muster.v1.Provisioning.
+ * Use `create(ProvisioningSchema)` to create a new message.
+ */
+export const ProvisioningSchema: GenMessage<Provisioning, {jsonType: ProvisioningJson}> = /*@__PURE__*/
+  messageDesc(file_muster_v1_identity, 0);
 
 /**
  * @generated from message muster.v1.Grant
@@ -51,7 +88,7 @@ export type GrantJson = {
  * Use `create(GrantSchema)` to create a new message.
  */
 export const GrantSchema: GenMessage<Grant, {jsonType: GrantJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_identity, 0);
+  messageDesc(file_muster_v1_identity, 1);
 
 /**
  * @generated from message muster.v1.Key
@@ -86,6 +123,11 @@ export type Key = Message<"muster.v1.Key"> & {
    * @generated from field: google.protobuf.Timestamp used_at = 6;
    */
   usedAt?: Timestamp | undefined;
+
+  /**
+   * @generated from field: muster.v1.Provisioning provisioning = 7;
+   */
+  provisioning?: Provisioning | undefined;
 };
 
 /**
@@ -121,6 +163,11 @@ export type KeyJson = {
    * @generated from field: google.protobuf.Timestamp used_at = 6;
    */
   usedAt?: TimestampJson;
+
+  /**
+   * @generated from field: muster.v1.Provisioning provisioning = 7;
+   */
+  provisioning?: ProvisioningJson;
 };
 
 /**
@@ -128,7 +175,7 @@ export type KeyJson = {
  * Use `create(KeySchema)` to create a new message.
  */
 export const KeySchema: GenMessage<Key, {jsonType: KeyJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_identity, 1);
+  messageDesc(file_muster_v1_identity, 2);
 
 /**
  * @generated from message muster.v1.CreateKeyRequest
@@ -148,6 +195,11 @@ export type CreateKeyRequest = Message<"muster.v1.CreateKeyRequest"> & {
    * @generated from field: google.protobuf.Duration ttl = 3;
    */
   ttl?: Duration | undefined;
+
+  /**
+   * @generated from field: muster.v1.Provisioning provisioning = 4;
+   */
+  provisioning?: Provisioning | undefined;
 };
 
 /**
@@ -168,6 +220,11 @@ export type CreateKeyRequestJson = {
    * @generated from field: google.protobuf.Duration ttl = 3;
    */
   ttl?: DurationJson;
+
+  /**
+   * @generated from field: muster.v1.Provisioning provisioning = 4;
+   */
+  provisioning?: ProvisioningJson;
 };
 
 /**
@@ -175,7 +232,7 @@ export type CreateKeyRequestJson = {
  * Use `create(CreateKeyRequestSchema)` to create a new message.
  */
 export const CreateKeyRequestSchema: GenMessage<CreateKeyRequest, {jsonType: CreateKeyRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_identity, 2);
+  messageDesc(file_muster_v1_identity, 3);
 
 /**
  * @generated from message muster.v1.CreateKeyResponse
@@ -222,7 +279,7 @@ export type CreateKeyResponseJson = {
  * Use `create(CreateKeyResponseSchema)` to create a new message.
  */
 export const CreateKeyResponseSchema: GenMessage<CreateKeyResponse, {jsonType: CreateKeyResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_identity, 3);
+  messageDesc(file_muster_v1_identity, 4);
 
 /**
  * @generated from message muster.v1.SqsCredentials
@@ -259,7 +316,7 @@ export type SqsCredentialsJson = {
  * Use `create(SqsCredentialsSchema)` to create a new message.
  */
 export const SqsCredentialsSchema: GenMessage<SqsCredentials, {jsonType: SqsCredentialsJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_identity, 4);
+  messageDesc(file_muster_v1_identity, 5);
 
 /**
  * @generated from message muster.v1.ListKeysRequest
@@ -306,7 +363,7 @@ export type ListKeysRequestJson = {
  * Use `create(ListKeysRequestSchema)` to create a new message.
  */
 export const ListKeysRequestSchema: GenMessage<ListKeysRequest, {jsonType: ListKeysRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_identity, 5);
+  messageDesc(file_muster_v1_identity, 6);
 
 /**
  * @generated from message muster.v1.ListKeysResponse
@@ -343,7 +400,7 @@ export type ListKeysResponseJson = {
  * Use `create(ListKeysResponseSchema)` to create a new message.
  */
 export const ListKeysResponseSchema: GenMessage<ListKeysResponse, {jsonType: ListKeysResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_identity, 6);
+  messageDesc(file_muster_v1_identity, 7);
 
 /**
  * @generated from message muster.v1.RevokeKeyRequest
@@ -370,7 +427,7 @@ export type RevokeKeyRequestJson = {
  * Use `create(RevokeKeyRequestSchema)` to create a new message.
  */
 export const RevokeKeyRequestSchema: GenMessage<RevokeKeyRequest, {jsonType: RevokeKeyRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_identity, 7);
+  messageDesc(file_muster_v1_identity, 8);
 
 /**
  * @generated from message muster.v1.RevokeKeyResponse
@@ -389,7 +446,7 @@ export type RevokeKeyResponseJson = {
  * Use `create(RevokeKeyResponseSchema)` to create a new message.
  */
 export const RevokeKeyResponseSchema: GenMessage<RevokeKeyResponse, {jsonType: RevokeKeyResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_identity, 8);
+  messageDesc(file_muster_v1_identity, 9);
 
 /**
  * @generated from message muster.v1.GetCallerRequest
@@ -408,7 +465,7 @@ export type GetCallerRequestJson = {
  * Use `create(GetCallerRequestSchema)` to create a new message.
  */
 export const GetCallerRequestSchema: GenMessage<GetCallerRequest, {jsonType: GetCallerRequestJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_identity, 9);
+  messageDesc(file_muster_v1_identity, 10);
 
 /**
  * @generated from message muster.v1.GetCallerResponse
@@ -465,7 +522,7 @@ export type GetCallerResponseJson = {
  * Use `create(GetCallerResponseSchema)` to create a new message.
  */
 export const GetCallerResponseSchema: GenMessage<GetCallerResponse, {jsonType: GetCallerResponseJson}> = /*@__PURE__*/
-  messageDesc(file_muster_v1_identity, 10);
+  messageDesc(file_muster_v1_identity, 11);
 
 /**
  * @generated from enum muster.v1.Role
@@ -515,12 +572,17 @@ export enum Role {
    * @generated from enum value: ROLE_APPLICATION = 8;
    */
   APPLICATION = 8,
+
+  /**
+   * @generated from enum value: ROLE_PROVISIONER = 9;
+   */
+  PROVISIONER = 9,
 }
 
 /**
  * @generated from enum muster.v1.Role
  */
-export type RoleJson = "ROLE_UNSPECIFIED" | "ROLE_VIEWER" | "ROLE_PRODUCER" | "ROLE_WORKER" | "ROLE_OPERATOR" | "ROLE_TENANT_ADMIN" | "ROLE_CLUSTER_ADMIN" | "ROLE_AUDITOR" | "ROLE_APPLICATION";
+export type RoleJson = "ROLE_UNSPECIFIED" | "ROLE_VIEWER" | "ROLE_PRODUCER" | "ROLE_WORKER" | "ROLE_OPERATOR" | "ROLE_TENANT_ADMIN" | "ROLE_CLUSTER_ADMIN" | "ROLE_AUDITOR" | "ROLE_APPLICATION" | "ROLE_PROVISIONER";
 
 /**
  * Describes the enum muster.v1.Role.

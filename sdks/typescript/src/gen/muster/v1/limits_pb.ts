@@ -13,7 +13,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file muster/v1/limits.proto.
  */
 export const file_muster_v1_limits: GenFile = /*@__PURE__*/
-  fileDesc("ChZtdXN0ZXIvdjEvbGltaXRzLnByb3RvEgltdXN0ZXIudjEiVAoJUmF0ZUxpbWl0Eg0KBWNvdW50GAEgASgNEikKBnBlcmlvZBgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhINCgVidXJzdBgDIAEoDSLJAQoFTGltaXQSJAoFbGV2ZWwYASABKA4yFS5tdXN0ZXIudjEuTGltaXRMZXZlbBIPCgd0ZW5hbnRzGAIgASgJEg0KBW5hbWVzGAMgASgJEiIKBHJhdGUYBCABKAsyFC5tdXN0ZXIudjEuUmF0ZUxpbWl0EhMKC2NvbmN1cnJlbmN5GAUgASgNEhEKCXVubGltaXRlZBgGIAEoCBIMCgRub3RlGAcgASgJEiAKA3VzZRgIIAEoCzITLm11c3Rlci52MS5MaW1pdFVzZSJLCghMaW1pdFVzZRINCgVuYW1lcxgBIAEoBBIPCgdydW5uaW5nGAIgASgEEg8KB3dhaXRpbmcYAyABKAQSDgoGY2xvc2VkGAQgASgEIjIKD1NldExpbWl0UmVxdWVzdBIfCgVsaW1pdBgBIAEoCzIQLm11c3Rlci52MS5MaW1pdCIzChBTZXRMaW1pdFJlc3BvbnNlEh8KBWxpbWl0GAEgASgLMhAubXVzdGVyLnYxLkxpbWl0IloKEkRlbGV0ZUxpbWl0UmVxdWVzdBIkCgVsZXZlbBgBIAEoDjIVLm11c3Rlci52MS5MaW1pdExldmVsEg8KB3RlbmFudHMYAiABKAkSDQoFbmFtZXMYAyABKAkiFQoTRGVsZXRlTGltaXRSZXNwb25zZSIoChFMaXN0TGltaXRzUmVxdWVzdBITCgthbGxfdGVuYW50cxgBIAEoCCI2ChJMaXN0TGltaXRzUmVzcG9uc2USIAoGbGltaXRzGAEgAygLMhAubXVzdGVyLnYxLkxpbWl0IkkKE0V4cGxhaW5MaW1pdFJlcXVlc3QSJAoFbGV2ZWwYASABKA4yFS5tdXN0ZXIudjEuTGltaXRMZXZlbBIMCgRuYW1lGAIgASgJIooDChRFeHBsYWluTGltaXRSZXNwb25zZRIfCgVydWxlcxgBIAMoCzIQLm11c3Rlci52MS5MaW1pdBITCgZ0b2tlbnMYAiABKA1IAIgBARIPCgdydW5uaW5nGAMgASgEEg8KB3dhaXRpbmcYBCABKAQSNAoFc3RhdGUYBSABKA4yJS5tdXN0ZXIudjEuRXhwbGFpbkxpbWl0UmVzcG9uc2UuU3RhdGUSLAoIb3BlbnNfYXQYBiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEg8KB2hvbGRlcnMYByADKAkSDwoHd2FpdGVycxgIIAMoCRISCgp0b29fY29zdGx5GAkgAygJInUKBVN0YXRlEhUKEVNUQVRFX1VOU1BFQ0lGSUVEEAASDgoKU1RBVEVfT1BFThABEg4KClNUQVRFX0ZVTEwQAhIOCgpTVEFURV9TSFVUEAMSEwoPU1RBVEVfVEhST1RUTEVEEAQSEAoMU1RBVEVfUEFVU0VEEAVCCQoHX3Rva2VucyIiChNPcGVuTGltaXRLZXlSZXF1ZXN0EgsKA2tleRgBIAEoCSIWChRPcGVuTGltaXRLZXlSZXNwb25zZSqcAQoKTGltaXRMZXZlbBIbChdMSU1JVF9MRVZFTF9VTlNQRUNJRklFRBAAEhcKE0xJTUlUX0xFVkVMX0NMVVNURVIQARIWChJMSU1JVF9MRVZFTF9URU5BTlQQAhIVChFMSU1JVF9MRVZFTF9RVUVVRRADEhQKEExJTUlUX0xFVkVMX0tJTkQQBBITCg9MSU1JVF9MRVZFTF9LRVkQBTKsAwoMTGltaXRTZXJ2aWNlEkkKCFNldExpbWl0EhoubXVzdGVyLnYxLlNldExpbWl0UmVxdWVzdBobLm11c3Rlci52MS5TZXRMaW1pdFJlc3BvbnNlIgTogSYHElIKC0RlbGV0ZUxpbWl0Eh0ubXVzdGVyLnYxLkRlbGV0ZUxpbWl0UmVxdWVzdBoeLm11c3Rlci52MS5EZWxldGVMaW1pdFJlc3BvbnNlIgTogSYHEk8KCkxpc3RMaW1pdHMSHC5tdXN0ZXIudjEuTGlzdExpbWl0c1JlcXVlc3QaHS5tdXN0ZXIudjEuTGlzdExpbWl0c1Jlc3BvbnNlIgTogSYCElUKDEV4cGxhaW5MaW1pdBIeLm11c3Rlci52MS5FeHBsYWluTGltaXRSZXF1ZXN0Gh8ubXVzdGVyLnYxLkV4cGxhaW5MaW1pdFJlc3BvbnNlIgTogSYCElUKDE9wZW5MaW1pdEtleRIeLm11c3Rlci52MS5PcGVuTGltaXRLZXlSZXF1ZXN0Gh8ubXVzdGVyLnYxLk9wZW5MaW1pdEtleVJlc3BvbnNlIgTogSYGYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_muster_v1_rights]);
+  fileDesc("ChZtdXN0ZXIvdjEvbGltaXRzLnByb3RvEgltdXN0ZXIudjEiVAoJUmF0ZUxpbWl0Eg0KBWNvdW50GAEgASgNEikKBnBlcmlvZBgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhINCgVidXJzdBgDIAEoDSLZAQoFTGltaXQSJAoFbGV2ZWwYASABKA4yFS5tdXN0ZXIudjEuTGltaXRMZXZlbBIPCgd0ZW5hbnRzGAIgASgJEg0KBW5hbWVzGAMgASgJEiIKBHJhdGUYBCABKAsyFC5tdXN0ZXIudjEuUmF0ZUxpbWl0EhMKC2NvbmN1cnJlbmN5GAUgASgNEhEKCXVubGltaXRlZBgGIAEoCBIMCgRub3RlGAcgASgJEiAKA3VzZRgIIAEoCzITLm11c3Rlci52MS5MaW1pdFVzZRIOCgZzaGFyZWQYCSABKAgiSwoITGltaXRVc2USDQoFbmFtZXMYASABKAQSDwoHcnVubmluZxgCIAEoBBIPCgd3YWl0aW5nGAMgASgEEg4KBmNsb3NlZBgEIAEoBCIyCg9TZXRMaW1pdFJlcXVlc3QSHwoFbGltaXQYASABKAsyEC5tdXN0ZXIudjEuTGltaXQiMwoQU2V0TGltaXRSZXNwb25zZRIfCgVsaW1pdBgBIAEoCzIQLm11c3Rlci52MS5MaW1pdCJqChJEZWxldGVMaW1pdFJlcXVlc3QSJAoFbGV2ZWwYASABKA4yFS5tdXN0ZXIudjEuTGltaXRMZXZlbBIPCgd0ZW5hbnRzGAIgASgJEg0KBW5hbWVzGAMgASgJEg4KBnNoYXJlZBgEIAEoCCIVChNEZWxldGVMaW1pdFJlc3BvbnNlIigKEUxpc3RMaW1pdHNSZXF1ZXN0EhMKC2FsbF90ZW5hbnRzGAEgASgIIl8KEkxpc3RMaW1pdHNSZXNwb25zZRIgCgZsaW1pdHMYASADKAsyEC5tdXN0ZXIudjEuTGltaXQSJwoNc2hhcmVkX2xpbWl0cxgCIAMoCzIQLm11c3Rlci52MS5MaW1pdCJJChNFeHBsYWluTGltaXRSZXF1ZXN0EiQKBWxldmVsGAEgASgOMhUubXVzdGVyLnYxLkxpbWl0TGV2ZWwSDAoEbmFtZRgCIAEoCSK7AwoURXhwbGFpbkxpbWl0UmVzcG9uc2USHwoFcnVsZXMYASADKAsyEC5tdXN0ZXIudjEuTGltaXQSEwoGdG9rZW5zGAIgASgNSACIAQESDwoHcnVubmluZxgDIAEoBBIPCgd3YWl0aW5nGAQgASgEEjQKBXN0YXRlGAUgASgOMiUubXVzdGVyLnYxLkV4cGxhaW5MaW1pdFJlc3BvbnNlLlN0YXRlEiwKCG9wZW5zX2F0GAYgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIPCgdob2xkZXJzGAcgAygJEg8KB3dhaXRlcnMYCCADKAkSEgoKdG9vX2Nvc3RseRgJIAMoCRIvCgZzaGFyZWQYCiADKAsyHy5tdXN0ZXIudjEuRXhwbGFpbkxpbWl0UmVzcG9uc2UidQoFU3RhdGUSFQoRU1RBVEVfVU5TUEVDSUZJRUQQABIOCgpTVEFURV9PUEVOEAESDgoKU1RBVEVfRlVMTBACEg4KClNUQVRFX1NIVVQQAxITCg9TVEFURV9USFJPVFRMRUQQBBIQCgxTVEFURV9QQVVTRUQQBUIJCgdfdG9rZW5zIiIKE09wZW5MaW1pdEtleVJlcXVlc3QSCwoDa2V5GAEgASgJIhYKFE9wZW5MaW1pdEtleVJlc3BvbnNlKpwBCgpMaW1pdExldmVsEhsKF0xJTUlUX0xFVkVMX1VOU1BFQ0lGSUVEEAASFwoTTElNSVRfTEVWRUxfQ0xVU1RFUhABEhYKEkxJTUlUX0xFVkVMX1RFTkFOVBACEhUKEUxJTUlUX0xFVkVMX1FVRVVFEAMSFAoQTElNSVRfTEVWRUxfS0lORBAEEhMKD0xJTUlUX0xFVkVMX0tFWRAFMqwDCgxMaW1pdFNlcnZpY2USSQoIU2V0TGltaXQSGi5tdXN0ZXIudjEuU2V0TGltaXRSZXF1ZXN0GhsubXVzdGVyLnYxLlNldExpbWl0UmVzcG9uc2UiBOiBJgcSUgoLRGVsZXRlTGltaXQSHS5tdXN0ZXIudjEuRGVsZXRlTGltaXRSZXF1ZXN0Gh4ubXVzdGVyLnYxLkRlbGV0ZUxpbWl0UmVzcG9uc2UiBOiBJgcSTwoKTGlzdExpbWl0cxIcLm11c3Rlci52MS5MaXN0TGltaXRzUmVxdWVzdBodLm11c3Rlci52MS5MaXN0TGltaXRzUmVzcG9uc2UiBOiBJgISVQoMRXhwbGFpbkxpbWl0Eh4ubXVzdGVyLnYxLkV4cGxhaW5MaW1pdFJlcXVlc3QaHy5tdXN0ZXIudjEuRXhwbGFpbkxpbWl0UmVzcG9uc2UiBOiBJgISVQoMT3BlbkxpbWl0S2V5Eh4ubXVzdGVyLnYxLk9wZW5MaW1pdEtleVJlcXVlc3QaHy5tdXN0ZXIudjEuT3BlbkxpbWl0S2V5UmVzcG9uc2UiBOiBJgZiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_muster_v1_rights]);
 
 /**
  * @generated from message muster.v1.RateLimit
@@ -105,6 +105,11 @@ export type Limit = Message<"muster.v1.Limit"> & {
    * @generated from field: muster.v1.LimitUse use = 8;
    */
   use?: LimitUse | undefined;
+
+  /**
+   * @generated from field: bool shared = 9;
+   */
+  shared: boolean;
 };
 
 /**
@@ -150,6 +155,11 @@ export type LimitJson = {
    * @generated from field: muster.v1.LimitUse use = 8;
    */
   use?: LimitUseJson;
+
+  /**
+   * @generated from field: bool shared = 9;
+   */
+  shared?: boolean;
 };
 
 /**
@@ -288,6 +298,11 @@ export type DeleteLimitRequest = Message<"muster.v1.DeleteLimitRequest"> & {
    * @generated from field: string names = 3;
    */
   names: string;
+
+  /**
+   * @generated from field: bool shared = 4;
+   */
+  shared: boolean;
 };
 
 /**
@@ -308,6 +323,11 @@ export type DeleteLimitRequestJson = {
    * @generated from field: string names = 3;
    */
   names?: string;
+
+  /**
+   * @generated from field: bool shared = 4;
+   */
+  shared?: boolean;
 };
 
 /**
@@ -371,6 +391,11 @@ export type ListLimitsResponse = Message<"muster.v1.ListLimitsResponse"> & {
    * @generated from field: repeated muster.v1.Limit limits = 1;
    */
   limits: Limit[];
+
+  /**
+   * @generated from field: repeated muster.v1.Limit shared_limits = 2;
+   */
+  sharedLimits: Limit[];
 };
 
 /**
@@ -381,6 +406,11 @@ export type ListLimitsResponseJson = {
    * @generated from field: repeated muster.v1.Limit limits = 1;
    */
   limits?: LimitJson[];
+
+  /**
+   * @generated from field: repeated muster.v1.Limit shared_limits = 2;
+   */
+  sharedLimits?: LimitJson[];
 };
 
 /**
@@ -475,6 +505,11 @@ export type ExplainLimitResponse = Message<"muster.v1.ExplainLimitResponse"> & {
    * @generated from field: repeated string too_costly = 9;
    */
   tooCostly: string[];
+
+  /**
+   * @generated from field: repeated muster.v1.ExplainLimitResponse shared = 10;
+   */
+  shared: ExplainLimitResponse[];
 };
 
 /**
@@ -525,6 +560,11 @@ export type ExplainLimitResponseJson = {
    * @generated from field: repeated string too_costly = 9;
    */
   tooCostly?: string[];
+
+  /**
+   * @generated from field: repeated muster.v1.ExplainLimitResponse shared = 10;
+   */
+  shared?: ExplainLimitResponseJson[];
 };
 
 /**

@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file muster/v1/replay.proto.
  */
 export const file_muster_v1_replay: GenFile = /*@__PURE__*/
-  fileDesc("ChZtdXN0ZXIvdjEvcmVwbGF5LnByb3RvEgltdXN0ZXIudjEilQEKDkNvcHlKb2JSZXF1ZXN0EgoKAmlkGAEgASgJEg4KBm5ld19pZBgCIAEoCRIMCgRraW5kGAMgASgJEg0KBXF1ZXVlGAQgASgJEiUKCHByaW9yaXR5GAUgASgOMhMubXVzdGVyLnYxLlByaW9yaXR5EiMKB3BheWxvYWQYBiABKAsyEi5tdXN0ZXIudjEuUGF5bG9hZCIzCg9Db3B5Sm9iUmVzcG9uc2USIAoDam9iGAEgASgLMhMubXVzdGVyLnYxLkVucXVldWVkIiAKEVJlcGxheUpvYnNSZXF1ZXN0EgsKA2lkcxgBIAMoCSI3ChJSZXBsYXlKb2JzUmVzcG9uc2USIQoEam9icxgBIAMoCzITLm11c3Rlci52MS5SZXBsYXllZCJMCghSZXBsYXllZBITCgtvcmlnaW5hbF9pZBgBIAEoCRIKCgJpZBgCIAEoCRIOCgZyZWFzb24YAyABKAkSDwoHbWVzc2FnZRgEIAEoCSKCAQoSU3RhcnRSZXBsYXlSZXF1ZXN0EiIKBGpvYnMYASABKAsyFC5tdXN0ZXIudjEuRW5kZWRKb2JzEiIKBHJhdGUYAiABKAsyFC5tdXN0ZXIudjEuUmF0ZUxpbWl0Eg0KBWxpbWl0GAMgASgEEhUKDWluY2x1ZGVfb2xkZXIYBCABKAgiIQoTU3RhcnRSZXBsYXlSZXNwb25zZRIKCgJpZBgBIAEoCTL8AQoNUmVwbGF5U2VydmljZRJPCgpSZXBsYXlKb2JzEhwubXVzdGVyLnYxLlJlcGxheUpvYnNSZXF1ZXN0Gh0ubXVzdGVyLnYxLlJlcGxheUpvYnNSZXNwb25zZSIE6IEmBhJSCgtTdGFydFJlcGxheRIdLm11c3Rlci52MS5TdGFydFJlcGxheVJlcXVlc3QaHi5tdXN0ZXIudjEuU3RhcnRSZXBsYXlSZXNwb25zZSIE6IEmBhJGCgdDb3B5Sm9iEhkubXVzdGVyLnYxLkNvcHlKb2JSZXF1ZXN0GhoubXVzdGVyLnYxLkNvcHlKb2JSZXNwb25zZSIE6IEmA2IGcHJvdG8z", [file_muster_v1_history, file_muster_v1_jobs, file_muster_v1_limits, file_muster_v1_rights]);
+  fileDesc("ChZtdXN0ZXIvdjEvcmVwbGF5LnByb3RvEgltdXN0ZXIudjEilQEKDkNvcHlKb2JSZXF1ZXN0EgoKAmlkGAEgASgJEg4KBm5ld19pZBgCIAEoCRIMCgRraW5kGAMgASgJEg0KBXF1ZXVlGAQgASgJEiUKCHByaW9yaXR5GAUgASgOMhMubXVzdGVyLnYxLlByaW9yaXR5EiMKB3BheWxvYWQYBiABKAsyEi5tdXN0ZXIudjEuUGF5bG9hZCIzCg9Db3B5Sm9iUmVzcG9uc2USIAoDam9iGAEgASgLMhMubXVzdGVyLnYxLkVucXVldWVkIiAKEVJlcGxheUpvYnNSZXF1ZXN0EgsKA2lkcxgBIAMoCSI3ChJSZXBsYXlKb2JzUmVzcG9uc2USIQoEam9icxgBIAMoCzITLm11c3Rlci52MS5SZXBsYXllZCJMCghSZXBsYXllZBITCgtvcmlnaW5hbF9pZBgBIAEoCRIKCgJpZBgCIAEoCRIOCgZyZWFzb24YAyABKAkSDwoHbWVzc2FnZRgEIAEoCSKkAQoSU3RhcnRSZXBsYXlSZXF1ZXN0EiIKBGpvYnMYASABKAsyFC5tdXN0ZXIudjEuRW5kZWRKb2JzEiIKBHJhdGUYAiABKAsyFC5tdXN0ZXIudjEuUmF0ZUxpbWl0Eg0KBWxpbWl0GAMgASgEEhUKDWluY2x1ZGVfb2xkZXIYBCABKAgSFAoHdGVuYW50cxgFIAEoCUgAiAEBQgoKCF90ZW5hbnRzIiEKE1N0YXJ0UmVwbGF5UmVzcG9uc2USCgoCaWQYASABKAky/AEKDVJlcGxheVNlcnZpY2USTwoKUmVwbGF5Sm9icxIcLm11c3Rlci52MS5SZXBsYXlKb2JzUmVxdWVzdBodLm11c3Rlci52MS5SZXBsYXlKb2JzUmVzcG9uc2UiBOiBJgYSUgoLU3RhcnRSZXBsYXkSHS5tdXN0ZXIudjEuU3RhcnRSZXBsYXlSZXF1ZXN0Gh4ubXVzdGVyLnYxLlN0YXJ0UmVwbGF5UmVzcG9uc2UiBOiBJgYSRgoHQ29weUpvYhIZLm11c3Rlci52MS5Db3B5Sm9iUmVxdWVzdBoaLm11c3Rlci52MS5Db3B5Sm9iUmVzcG9uc2UiBOiBJgNiBnByb3RvMw", [file_muster_v1_history, file_muster_v1_jobs, file_muster_v1_limits, file_muster_v1_rights]);
 
 /**
  * @generated from message muster.v1.CopyJobRequest
@@ -257,6 +257,11 @@ export type StartReplayRequest = Message<"muster.v1.StartReplayRequest"> & {
    * @generated from field: bool include_older = 4;
    */
   includeOlder: boolean;
+
+  /**
+   * @generated from field: optional string tenants = 5;
+   */
+  tenants?: string | undefined;
 };
 
 /**
@@ -282,6 +287,11 @@ export type StartReplayRequestJson = {
    * @generated from field: bool include_older = 4;
    */
   includeOlder?: boolean;
+
+  /**
+   * @generated from field: optional string tenants = 5;
+   */
+  tenants?: string;
 };
 
 /**

@@ -1,0 +1,145 @@
+//! Starts the jobs of the tenants in the queues of shared limiters.
+
+use crate::collections::refs::{ClassRef, GateRef, LaneRef, TenantRef};
+use crate::core::Core;
+use crate::dispatch::gates::Gates;
+use crate::protocol::ids::Millis;
+
+/// How long an open limiter waits for a free slot for its first tenant. Busy workers and polling workers rarely have one
+/// at the moment when the limiter opens, so without this wait their tenants would lose every turn.
+pub(super) const SLOT_WAIT: Millis = 250;
+
+impl Gates {
+    /// Returns whether an open shared limiter with a queue has yet to be examined in this round of assignment.
+    #[inline]
+    pub(in crate::dispatch) fn has_due_limiter(&self) -> bool {
+        !self.open.due.is_empty()
+    }
+
+    /// Returns whether a shared limiter needs another round of assignment, and has no timer that would cause one.
+    pub(in crate::dispatch) fn has_unserved_limiter(&self) -> bool {
+        self.has_due_limiter() && (self.open.due.values()).any(|limiter| self[*limiter].sharing().order.timer == 0)
+    }
+
+    /// Makes the limiters that are waiting for a free slot due again.
+    #[inline]
+    pub(in crate::dispatch) fn retry_stalled_limiters(&mut self) {
+        if !self.open.stalled.is_empty() {
+            self.open.due.append(&mut self.open.stalled);
+        }
+    }
+}
+
+impl Core {
+    /// Makes a shared limiter due if it is open and has a queue.
+    pub(in crate::dispatch::gates) fn follow_limiter(&mut self, limiter: GateRef) {
+        let is_due = self.dispatch.gates[limiter].sharing().queued() > 0 && !self.is_closed(limiter);
+        let Gates { slab, open, .. } = &mut self.dispatch.gates;
+        let key = &slab[limiter].key;
+        open.stalled.remove(key);
+        if is_due {
+            open.due.insert(key.clone(), limiter);
+        } else {
+            open.due.remove(key);
+        }
+    }
+
+    /// Examines the due limiters until one job has started or none is due.
+    #[cold]
+    pub(in crate::dispatch) fn serve_shared_limiter(&mut self) {
+        while let Some((_, limiter)) = self.dispatch.gates.open.due.first_key_value() {
+            if let Some((class, tenant, lane)) = self.select_from_queue(*limiter) {
+                self.start_first(class, tenant, lane);
+                // The tenant can rejoin the queue before the limiter serves the next one.
+                self.next_of(class, self.dispatch.classes[class].most_free());
+                return;
+            }
+        }
+    }
+
+    /// Selects the job of a limiter's first tenant. Returns `None` if the limiter has to wait or its queue has changed.
+    fn select_from_queue(&mut self, limiter: GateRef) -> Option<(ClassRef, TenantRef, LaneRef)> {
+        let Some(member) = self.first_member(limiter) else {
+            self.follow_limiter(limiter);
+            return None;
+        };
+        let gate = &self.dispatch.gates[limiter];
+        let Some((lane, cost)) = self.turn_of(member).filter(|(_, cost)| !gate.exceeds_burst(*cost)) else {
+            self.leave_queue(member);
+            return None;
+        };
+        let admitted_at = gate.admits_at(cost);
+        if admitted_at > self.meta.now {
+            self.shut(limiter, admitted_at, None);
+            return None;
+        }
+        let Some(class) = self.class_with_free_slots(lane) else {
+            self.wait_for_slot(limiter, member);
+            return None;
+        };
+        // Tenants whose turn at these workers has come join the queue first, and may precede this one.
+        let (tenant, free) = (
+            self.dispatch.lanes[lane].tenant,
+            self.dispatch.classes[class].most_free(),
+        );
+        let next = self.next_of(class, free);
+        if self.first_member(limiter) != Some(member) {
+            return None;
+        }
+        if let Some((other, lane)) = next
+            && self.is_below_guarantee(other)
+            && !self.is_below_guarantee(tenant)
+        {
+            return Some((class, other, lane));
+        }
+        self.leave_queue(member);
+        // The turn belongs to the tenant, so a more urgent job that has arrived since then takes it.
+        while self.tenant_is_open(tenant) && !self.is_stopped_by_cluster_limit(class) {
+            let lane = self.next_lane(class, tenant, free)?;
+            if !self.park_if_blocked(lane, None) {
+                return Some((class, tenant, lane));
+            }
+        }
+        None
+    }
+
+    /// Returns the class of workers that can start a lane's job now and has the most of its preferred labels.
+    fn class_with_free_slots(&self, lane: LaneRef) -> Option<ClassRef> {
+        let (lane, classes) = (&self.dispatch.lanes[lane], &self.dispatch.classes);
+        let preferred = &self.dispatch.routes.get(lane.route).key.preferred;
+        let able = lane.classes.iter().copied().filter(|class| {
+            classes[*class].most_free() >= u64::from(lane.slots) && !self.is_stopped_by_cluster_limit(*class)
+        });
+        // Break ties by the jobs that each class accepts, because table positions can differ after a restore.
+        able.max_by_key(|class| {
+            let class = &classes[*class];
+            let labels = preferred.iter().filter(|label| class.what.labels.contains(label));
+            (labels.count(), class.most_free(), &class.what)
+        })
+    }
+
+    /// Lets a limiter wait for a free slot for its first member, or skips the member if the wait has already ended.
+    fn wait_for_slot(&mut self, limiter: GateRef, member: GateRef) {
+        let order = self.dispatch.gates[limiter].sharing().order;
+        if order.skips {
+            self.leave_queue(member);
+            return;
+        }
+        if order.timer == 0 {
+            let end = self.meta.now.saturating_add(SLOT_WAIT);
+            self.change_gate(limiter, |gate| gate.sharing_mut().order.timer = end);
+        }
+        let Gates { slab, open, .. } = &mut self.dispatch.gates;
+        open.stalled.extend(open.due.remove_entry(&slab[limiter].key));
+    }
+
+    /// Returns whether a shared limiter is waiting for a worker of this class to offer up to `slots` slots.
+    pub(in crate::dispatch) fn is_slot_awaited(&self, class: ClassRef, slots: u32) -> bool {
+        let open = &self.dispatch.gates.open;
+        open.stalled.values().chain(open.due.values()).any(|limiter| {
+            let turn = self.first_member(*limiter).and_then(|member| self.turn_of(member));
+            let lane = turn.map(|(lane, _)| &self.dispatch.lanes[lane]);
+            lane.is_some_and(|lane| lane.slots <= slots && lane.classes.contains(&class))
+        })
+    }
+}

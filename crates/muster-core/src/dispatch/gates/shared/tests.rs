@@ -1,0 +1,161 @@
+//! Tests of shared limits. The property tests cover their exactness and the tenants' shares.
+
+use super::serve::SLOT_WAIT;
+use crate::testing::*;
+use crate::*;
+
+fn shared(tenants: &str, rate: Option<(u32, Millis, u32)>, concurrency: u32) -> LimitRule {
+    let mut rule = rule(LimitLevel::Key, tenants, "llm", rate, concurrency);
+    rule.selector.shared = true;
+    rule
+}
+
+fn set(bed: &mut Harness, rule: LimitRule) {
+    assert_eq!(bed.one(Command::SetLimit(Box::new(rule))), Reply::Done);
+}
+
+/// Returns a harness with the tenants `c-1`, `c-2` and `other`, this rule and a worker.
+fn with_rule(rule: LimitRule) -> Harness {
+    let mut bed = Harness::new();
+    for tenant in ["c-1", "c-2", "other"] {
+        bed.set_tenant(tenant, TenantSettings::default());
+    }
+    set(&mut bed, rule);
+    bed.open(1, 100);
+    bed
+}
+
+fn limited(id: u128, tenant: &str) -> JobSpec {
+    JobSpec {
+        tenant: tenant.into(),
+        ..with_keys(job(id), &["llm"])
+    }
+}
+
+/// Enqueues a job with the limited key, and returns whether it has started.
+fn starts(bed: &mut Harness, id: u128, tenant: &str) -> bool {
+    bed.enqueue(limited(id, tenant));
+    bed.started() == [id]
+}
+
+fn throttle(shared: bool) -> AttemptOutcome {
+    AttemptOutcome::Throttled {
+        key: "llm".into(),
+        retry_after: 60_000,
+        why: JobError::default(),
+        shared,
+    }
+}
+
+#[test]
+fn limit_spans_the_matching_tenants_in_addition_to_their_own_rules() {
+    let mut bed = with_rule(shared("c-*", None, 2));
+    set(&mut bed, rule(LimitLevel::Key, "c-1", "llm", None, 1));
+    let jobs = [(1, "c-1"), (2, "c-1"), (3, "c-2"), (4, "c-2"), (5, "other")];
+    let started = jobs.map(|(id, tenant)| starts(&mut bed, id, tenant));
+    assert_eq!(started, [true, false, true, false, true]);
+    bed.end(3, succeeded());
+    assert_eq!(bed.started(), [4]);
+}
+
+#[test]
+fn new_rule_counts_the_running_jobs_and_its_deletion_releases_the_waiting_ones() {
+    let mut bed = with_rule(shared("other*", None, 1));
+    assert!(starts(&mut bed, 1, "c-1"));
+    set(&mut bed, shared("c-*", None, 1));
+    assert!(!starts(&mut bed, 2, "c-2"));
+    bed.one(Command::DeleteLimit(shared("c-*", None, 1).selector));
+    assert_eq!(bed.started(), [2]);
+}
+
+#[test]
+fn tenant_that_cannot_start_is_skipped() {
+    let mut bed = with_rule(shared("*", None, 1));
+    assert!(starts(&mut bed, 1, "other"));
+    assert!(!starts(&mut bed, 2, "c-1") && !starts(&mut bed, 3, "c-2"));
+    bed.suspend("c-1");
+    bed.end(1, succeeded());
+    assert_eq!(bed.started(), [3]);
+}
+
+#[test]
+fn limiter_waits_briefly_for_a_slot_for_its_first_tenant() {
+    let mut bed = with_rule(shared("*", None, 1));
+    let mut busy = hello(2, bed.index);
+    busy.class.kinds[0].kind = "render".into();
+    bed.one(Command::OpenSession(Box::new(busy)));
+    bed.report(2, vec![], 1);
+    assert!(starts(&mut bed, 1, "c-2"));
+    let render = |spec| JobSpec {
+        kind: "render".into(),
+        ..spec
+    };
+    bed.enqueue(render(limited(2, "c-1")));
+    // The worker's only slot goes to a job without the key.
+    bed.enqueue(render(job(3)));
+    assert_eq!(bed.started(), [3]);
+    assert!(!starts(&mut bed, 4, "c-2"));
+    bed.end(1, succeeded());
+    assert_eq!((bed.started(), bed.tick(), bed.started()), (vec![], SLOT_WAIT, vec![4]));
+}
+
+#[test]
+fn throttle_closes_the_shared_limiter_only_if_the_report_says_so() {
+    for is_shared in [false, true] {
+        let mut bed = with_rule(shared("c-*", None, 5));
+        assert!(starts(&mut bed, 1, "c-1"));
+        bed.end(1, throttle(is_shared));
+        assert_eq!(starts(&mut bed, 2, "c-2"), !is_shared);
+        assert!(starts(&mut bed, 3, "other"));
+    }
+}
+
+#[test]
+fn tenant_cannot_open_a_throttled_shared_limiter() {
+    let mut bed = with_rule(shared("c-*", None, 5));
+    assert!(starts(&mut bed, 1, "c-1"));
+    bed.end(1, throttle(true));
+    for (shared, started) in [(false, vec![]), (true, vec![1])] {
+        let (tenant, key) = ("c-1".into(), "llm".into());
+        bed.one(Command::OpenKey { tenant, key, shared });
+        assert_eq!(bed.started(), started);
+    }
+}
+
+#[test]
+fn tenant_sees_the_limit_but_only_its_own_jobs() {
+    let mut bed = with_rule(shared("c-*", None, 1));
+    assert!(starts(&mut bed, 1, "c-1") && !starts(&mut bed, 2, "c-2"));
+    let (tenant, name) = (bed.row(2).tenant, Name::from("llm"));
+    let explanation = bed.core.explain(tenant, JobId(2)).unwrap();
+    let [WaitReason::Limit(wait)] = &explanation.reasons[..] else {
+        panic!("{explanation:?}")
+    };
+    assert_eq!((&wait.rule, wait.parked), (&Some(shared("c-*", None, 1)), true));
+    let counts = |tenant| {
+        let views = bed.core.shared_limiters(LimitLevel::Key, tenant, &name, 10);
+        views
+            .iter()
+            .map(|view| (view.running, view.waiting))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!((counts(Some(tenant)), counts(None)), (vec![(0, 1)], vec![(1, 1)]));
+    assert_eq!(counts(Some(TenantId(1))), []);
+}
+
+#[test]
+fn purge_of_a_queued_tenant_passes_on_its_turn() {
+    let mut bed = with_rule(shared("*", Some((1, 1_000, 1)), 0));
+    assert!(starts(&mut bed, 1, "other"));
+    assert!(!starts(&mut bed, 2, "c-1") && !starts(&mut bed, 3, "c-2"));
+    bed.suspend("c-1");
+    bed.purge("c-1");
+    assert_eq!((bed.tick(), bed.started()), (1_000, vec![3]));
+}
+
+#[test]
+fn shared_rule_needs_feature_level_6() {
+    let mut bed = Harness::at_level(5);
+    let reply = bed.one(Command::SetLimit(Box::new(shared("*", None, 1))));
+    assert!(matches!(reply, Reply::Refused(_)), "{reply:?}");
+}

@@ -1,0 +1,222 @@
+//! Tests how tenants share a limit, for generated weights and arrivals and behind a backlog on disk.
+
+use std::collections::VecDeque;
+
+use muster_core::{
+    AttemptOutcome, AttemptReport, Command, CommandBatch, Core, Event, Eviction, JobId, LEVEL_MAX, LeaseId, LimitLevel,
+    LimitRule, LimitSelector, Name, RateLimit, Reply, SessionId, TenantSettings, Twin,
+};
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::test_runner::Config;
+
+use crate::plain::{plain_job, plain_session};
+
+const SESSION: SessionId = SessionId(1);
+const RATE: RateLimit = RateLimit {
+    count: 10,
+    period: 1_000,
+    burst: 1,
+};
+
+/// A core with one worker, and a limit on the queue `mail` that all tenants share.
+struct Bench {
+    twin: Twin,
+    now: u64,
+    jobs: u128,
+    credits: u64,
+    /// The running jobs with their tenants and whether they are limited, oldest first.
+    running: VecDeque<(JobId, LeaseId, usize, bool)>,
+    /// The tenant of each start under the limit.
+    starts: Vec<usize>,
+}
+
+fn tenant(number: usize) -> Name {
+    number.to_string().into()
+}
+
+impl Bench {
+    fn new(weights: &[u32], rate: Option<RateLimit>, concurrency: u32) -> Self {
+        let mut bench = Self {
+            twin: Twin::of(&Core::new()).unwrap(),
+            now: 1_000_000,
+            jobs: 0,
+            credits: 64,
+            running: VecDeque::new(),
+            starts: Vec::new(),
+        };
+        let selector = LimitSelector {
+            level: LimitLevel::Queue,
+            tenants: "*".into(),
+            names: "mail".into(),
+            shared: true,
+        };
+        let note = "".into();
+        let mut commands = vec![
+            Command::SetLevel { level: LEVEL_MAX },
+            Command::SetLimit(Box::new(LimitRule {
+                selector,
+                rate,
+                concurrency,
+                note,
+            })),
+            Command::OpenSession(Box::new(plain_session(SESSION, 64))),
+        ];
+        commands.extend(weights.iter().enumerate().map(|(number, weight)| Command::SetTenant {
+            name: tenant(number),
+            settings: TenantSettings {
+                weight: *weight,
+                ..TenantSettings::default()
+            },
+            create_only: true,
+        }));
+        bench.apply(commands);
+        bench.report(Vec::new());
+        bench
+    }
+
+    fn apply(&mut self, commands: Vec<Command>) {
+        let core = &mut self.twin.core;
+        let batch = CommandBatch {
+            stamped_at: self.now,
+            commands,
+            memory: None,
+        };
+        let applied = core.apply(core.meta().applied + 1, batch);
+        assert!(!applied.replies.iter().any(|reply| matches!(reply, Reply::Refused(_))));
+        for event in applied.events {
+            if let Event::Assigned(given) = event {
+                let (tenant, is_limited) = (given.spec.tenant.parse().unwrap(), &*given.spec.queue == "mail");
+                self.running.push_back((given.spec.id, given.lease, tenant, is_limited));
+                self.starts.extend(is_limited.then_some(tenant));
+            }
+        }
+    }
+
+    fn enqueue(&mut self, number: usize, queue: &str, count: usize) {
+        let (tenant, queue) = (tenant(number), Name::from(queue));
+        let jobs = (0..count).map(|_| {
+            self.jobs += 1;
+            let mut job = plain_job(JobId(self.jobs));
+            (job.tenant, job.queue) = (tenant.clone(), queue.clone());
+            Command::Enqueue(Box::new(job))
+        });
+        let commands = jobs.collect();
+        self.apply(commands);
+    }
+
+    fn report(&mut self, jobs: Vec<(JobId, LeaseId, usize, bool)>) {
+        self.credits += jobs.len() as u64;
+        let results = jobs.into_iter().map(|(job, lease, ..)| AttemptReport {
+            job,
+            lease,
+            outcome: AttemptOutcome::Succeeded {
+                result: [].as_slice().into(),
+            },
+        });
+        let report = Command::Report {
+            session: SESSION,
+            results: results.collect(),
+            credit_total: self.credits,
+        };
+        self.apply(vec![Command::Tick, report]);
+    }
+
+    /// Lets one token accrue, and finishes the oldest limited job and all others.
+    fn step(&mut self) {
+        self.now += 100;
+        let (limited, others): (VecDeque<_>, _) = self.running.drain(..).partition(|(.., is_limited)| *is_limited);
+        self.running = limited;
+        let finished = others.into_iter().chain(self.running.pop_front()).collect();
+        self.report(finished);
+    }
+
+    /// Returns the tenants of the next `count` starts under the limit.
+    fn next_starts(&mut self, count: usize) -> Vec<usize> {
+        self.starts.clear();
+        (0..count).for_each(|_| self.step());
+        assert_eq!(self.starts.len(), count, "the limit is not fully used");
+        self.starts.clone()
+    }
+}
+
+fn config() -> Config {
+    Config {
+        cases: crate::cases(30),
+        ..crate::config()
+    }
+}
+
+proptest! {
+    #![proptest_config(config())]
+
+    /// Tenant 0 also has unlimited jobs, which advance its virtual time at the workers.
+    #[test]
+    fn tenants_share_tokens_by_weight(weights in vec(1..5u32, 2..5), unlimited in 0..20usize, head_start in 0..50usize) {
+        let mut bench = Bench::new(&weights, Some(RATE), 0);
+        bench.enqueue(1, "mail", 200);
+        bench.next_starts(head_start);
+        (0..weights.len()).for_each(|number| bench.enqueue(number, "mail", 200));
+        let mut starts = Vec::new();
+        for _ in 0..10 * weights.iter().sum::<u32>() {
+            bench.enqueue(0, "other", unlimited);
+            starts.extend(bench.next_starts(1));
+        }
+        for (number, weight) in weights.iter().enumerate() {
+            let count = starts.iter().filter(|tenant| **tenant == number).count() as u32;
+            prop_assert!(count.abs_diff(10 * weight) <= 1 + weight, "tenant {number} has {count} of {starts:?}");
+        }
+        bench.twin.core.check_invariants().unwrap();
+    }
+
+    #[test]
+    fn tenants_share_concurrency_by_weight(weights in vec(1..5u32, 2..5), unlimited in 0..20usize) {
+        let concurrency = 2 * weights.iter().sum::<u32>();
+        let mut bench = Bench::new(&weights, None, concurrency);
+        (0..weights.len()).for_each(|number| bench.enqueue(number, "mail", 200));
+        for _ in 0..3 * concurrency {
+            bench.enqueue(0, "other", unlimited);
+            bench.next_starts(1);
+        }
+        for (number, weight) in weights.iter().enumerate() {
+            let running = bench.running.iter().filter(|(.., tenant, is_limited)| *is_limited && *tenant == number);
+            prop_assert_eq!(running.count() as u32, 2 * weight, "tenant {}", number);
+        }
+        bench.twin.core.check_invariants().unwrap();
+    }
+
+    #[test]
+    fn tenant_that_enqueues_one_job_at_a_time_does_not_starve_a_backlog(is_rate in any::<bool>(), weight in 1..3u32) {
+        let mut bench = Bench::new(&[weight, 1], is_rate.then_some(RATE), u32::from(!is_rate));
+        bench.enqueue(0, "mail", 100);
+        let mut starts = vec![1];
+        for _ in 0..40 {
+            if starts.last() == Some(&1) {
+                bench.enqueue(1, "mail", 1);
+            }
+            starts.extend(bench.next_starts(1));
+        }
+        let count = starts.iter().filter(|tenant| **tenant == 0).count();
+        prop_assert!((19..=28).contains(&count), "{starts:?}");
+    }
+}
+
+/// The backlog has a million jobs with `MUSTER_CASES=20000`.
+#[test]
+fn quiet_tenant_gets_one_of_the_next_two_starts_despite_a_cold_backlog() {
+    for (rate, concurrency) in [(Some(RATE), 0), (None, 2)] {
+        let mut bench = Bench::new(&[100, 100], rate, concurrency);
+        for _ in 0..crate::cases(50) {
+            bench.enqueue(0, "mail", 1_000);
+            let mut eviction = Eviction::new(0);
+            while bench.twin.core.evict_some(&mut eviction, 1_000) {}
+            bench.twin.advance_checkpoint();
+        }
+        assert!(bench.twin.core.cold_stats().jobs >= u64::from(crate::cases(50)) * 990);
+        for round in 0..5 {
+            bench.next_starts(round + 2);
+            bench.enqueue(1, "mail", 1);
+            assert!(bench.next_starts(2).contains(&1));
+        }
+    }
+}
