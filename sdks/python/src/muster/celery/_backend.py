@@ -214,8 +214,10 @@ class Backend(BaseBackend):
         content_type = None if _internals.compresses_results(self) else self.content_type
         metadata = {"state": check.truncate(str(state), 128), **({_records.AS_OF: str(as_of)} if as_of else {})}
         record = _records.new_record(str(key), data, content_type, **metadata)
-        write = _records.write_succeeded if state in (states.SUCCESS, FORGOTTEN) else _records.write
-        write(self._config, record, essential=state in states.READY_STATES)
+        if state in states.READY_STATES or state == FORGOTTEN:
+            _records.write_final(self._config, record, is_deletion=state == FORGOTTEN)
+        else:
+            _records.write(self._config, record)
 
     def _get_task_meta_for(self, task_id: str) -> dict[str, Any]:
         return dict(self.meta_from_decoded(self.task_states.current(task_id)))

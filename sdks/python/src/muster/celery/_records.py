@@ -1,7 +1,8 @@
 """Stores data in the job history, and reads the history as it grows.
 
-A *record* is a job that never runs and is cancelled immediately, so that the history retains its payload and metadata.
-A record that must be retained for as long as a task's result is instead fetched by its writer, and succeeds.
+A *record* is a job that never runs, and whose payload and metadata the history retains. A final state is stored as a
+job that has succeeded, so that it is retained for as long as a task's result. Other records, and all records below
+feature level 6, are enqueued and cancelled immediately.
 """
 
 from __future__ import annotations
@@ -9,17 +10,16 @@ from __future__ import annotations
 import contextlib
 import math
 import time
-import weakref
 from collections.abc import AsyncIterator
 from typing import Any
 
 from .. import _values as check
 from .._connection import Connection
-from .._errors import ClusterError, WaitTimeout
+from .._errors import ClusterError, lacks_feature
 from .._ops import arun, run
 from .._options import NewJob, WaitFor
+from .._proto import history_pb2
 from .._proto import jobs_pb2 as pb
-from .._proto import workers_pb2
 from . import _full_backlog
 from ._config import Config
 from ._outages import is_outage, outlast_outage
@@ -32,13 +32,7 @@ PAGE_SIZE = 1_000
 #: A feed skips older jobs. This is less than the 24 hours for which the cluster reserves an idempotency key.
 AGE_SECONDS_MAX = 23 * 3_600
 
-# No ordinary worker has this label. It is the same for all records, because each set of labels costs the nodes memory.
-_WRITER = {"celery.writer": "true"}
-_FETCH_SECONDS = 0.25
 _ABANDONED_SECONDS = 10
-
-# The connections whose key lacks the work right.
-_producers: weakref.WeakSet[Connection] = weakref.WeakSet()
 
 
 def new_record(key: str, data: bytes = b"", content_type: str | None = None, **metadata: str) -> NewJob[Any]:
@@ -62,51 +56,16 @@ def write(config: Config, record: NewJob[Any], essential: bool = False) -> None:
         outlast_outage(connection, config.client.handle(id).cancel)
 
 
-def write_succeeded(config: Config, record: NewJob[Any], essential: bool) -> None:
-    """Like `write`, but the record succeeds, unless the key may not work or a limit or pause keeps it from starting."""
+def write_final(config: Config, record: NewJob[Any], is_deletion: bool) -> None:
+    """Stores a record regardless of the limits on live jobs. A deletion outlives the jobs and records that it hides."""
     connection = config.client._connection
-    if connection in _producers:
-        return write(config, record, essential)
-    record._spec.ClearField("wait_for")
-    record._spec.required_labels.update(_WRITER)
-    record._spec.expires_in.FromSeconds(_ABANDONED_SECONDS)
-    [id] = outlast_outage(connection, lambda: _full_backlog.enqueue(connection, [record], essential))
-    with contextlib.suppress(ClusterError):
-        if not outlast_outage(connection, lambda: _succeed(config, id)):
-            outlast_outage(connection, config.client.handle(id).cancel)
-            # Another writer may be about to report it.
-            _has_finished(config, id, _ABANDONED_SECONDS)
-
-
-def _succeed(config: Config, id: str) -> bool:
-    """Finishes the oldest records until this one has finished. Concurrent writers may finish each other's records."""
-    connection = config.client._connection
-    request = workers_pb2.FetchJobsRequest(
-        kinds=[{"kind": RECORD}],
-        queues=[RECORD],
-        labels=_WRITER,
-        wait=check.duration("wait", _FETCH_SECONDS),
-        lease_for=check.duration("lease", _ABANDONED_SECONDS),
-        name=RECORD,
-    )
+    request = history_pb2.StoreRecordsRequest(records=[connection.prepare(record)], outlive_correlated=is_deletion)
     try:
-        while jobs := run(connection.call(request, workers_pb2.FetchJobsResponse)).jobs:
-            report = workers_pb2.AttemptReport(job_id=jobs[0].id, fence=jobs[0].fence, succeeded={})
-            run(connection.call(workers_pb2.ReportAttemptRequest(report=report), workers_pb2.ReportAttemptResponse))
-            if jobs[0].id == id or _has_finished(config, id, _FETCH_SECONDS):
-                return True
+        outlast_outage(connection, lambda: run(connection.call(request, history_pb2.StoreRecordsResponse)))
     except ClusterError as error:
-        if error.code == "PERMISSION_DENIED":
-            _producers.add(connection)
-        elif is_outage(error):
+        if not lacks_feature(error):
             raise
-    return False
-
-
-def _has_finished(config: Config, id: str, seconds: float) -> bool:
-    with contextlib.suppress(WaitTimeout):
-        return config.client.handle(id).wait(seconds).finished
-    return False
+        write(config, record, essential=not is_deletion)
 
 
 def is_unavailable(connection: Connection) -> bool:

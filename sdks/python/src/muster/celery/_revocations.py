@@ -11,15 +11,18 @@ from __future__ import annotations
 import collections
 import functools
 import hashlib
-from collections.abc import Callable, Iterable
+import uuid
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from celery.worker import state
 
+from .. import _values as check
 from .._connection import Connection
-from .._errors import ClusterError
+from .._errors import ClusterError, lacks_feature
 from .._ops import Op, arun, run
 from .._producer import chunks, enqueue_chunk
+from .._proto import history_pb2
 from .._proto import jobs_pb2 as pb
 from . import _internals
 from ._errors import explain
@@ -59,7 +62,7 @@ def use_state_file(worker: Any) -> None:
 
 
 def store(connection: Connection, ids: list[str], revoked_at: int) -> bool:
-    """Returns false at a limit, or if the key may not enqueue jobs, as that of an operator."""
+    """Returns false if the key may not enqueue jobs, as that of an operator, or if the cluster rejects the records."""
     try:
         run(_write(connection, [(id, revoked_at) for id in ids]))
     except ClusterError as error:
@@ -74,7 +77,7 @@ def store_later(ids: list[str], revoked_at: int) -> None:
 
 
 def _write(connection: Connection, revocations: list[tuple[str, int]]) -> Op[None]:
-    """Stores as many revocations as fit. Each is stored once, although the caller and every worker may try."""
+    """Each revocation is stored once, although the caller and every worker may try."""
     specs = []
     for id, revoked_at in revocations:
         if len(id.encode()) <= _ID_BYTES_MAX:
@@ -82,12 +85,26 @@ def _write(connection: Connection, revocations: list[tuple[str, int]]) -> Op[Non
             spec.idempotency_key = f"{_KEY}:{revoked_at}:{hashlib.sha256(id.encode()).hexdigest()}"
             specs.append(spec)
     for chunk in chunks(specs):
-        results = yield from enqueue_chunk(connection, chunk, atomic=False, final=LIMITS)
-        if ids := [result.id for result in results if isinstance(result, pb.Enqueued)]:
-            yield from connection.call(pb.CancelJobsRequest(ids=ids), pb.CancelJobsResponse)
-        for result in results:
-            if isinstance(result, ClusterError) and result.reason != "JOB_CONFLICT":
-                raise result
+        request = history_pb2.StoreRecordsRequest(min_retention=check.duration("retention", AGE_SECONDS_MAX))
+        for spec in chunk:
+            id = str(uuid.uuid5(uuid.NAMESPACE_URL, spec.idempotency_key))
+            request.records.add(id=id, queue=spec.queue, kind=spec.kind, metadata=spec.metadata)
+        try:
+            yield from connection.call(request, history_pb2.StoreRecordsResponse)
+        except ClusterError as error:
+            if not lacks_feature(error):
+                raise
+            yield from _enqueue_and_cancel(connection, chunk)
+
+
+def _enqueue_and_cancel(connection: Connection, specs: Sequence[pb.JobSpec]) -> Op[None]:
+    """Stores as many records as fit, below feature level 6."""
+    results = yield from enqueue_chunk(connection, specs, atomic=False, final=LIMITS)
+    if ids := [result.id for result in results if isinstance(result, pb.Enqueued)]:
+        yield from connection.call(pb.CancelJobsRequest(ids=ids), pb.CancelJobsResponse)
+    for result in results:
+        if isinstance(result, ClusterError) and result.reason != "JOB_CONFLICT":
+            raise result
 
 
 class Revocations:

@@ -176,7 +176,7 @@ def _is_final(job: JobInfo) -> bool:
 
 def _may_be_superseded(source: JobInfo, jobs: list[JobInfo]) -> bool:
     """A search for live jobs is too expensive for every success, so it needs a later state, such as `STARTED`."""
-    if source.state == "succeeded" or (source.kind == RECORD and source.metadata.get("state") == states.SUCCESS):
+    if source.metadata.get("state") == states.SUCCESS if source.kind == RECORD else source.state == "succeeded":
         return not all(map(_is_final, jobs[: jobs.index(source)]))
     return _is_final(source)
 
