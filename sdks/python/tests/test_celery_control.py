@@ -132,6 +132,35 @@ def test_worker_obeys_the_revocations_that_preceded_its_start(cluster, tmp_path)
         assert site.handle(again).wait(TIMEOUT).state == "succeeded"
 
 
+def test_final_states_outlast_the_cancelled_jobs(cluster, tmp_path):
+    site = create_site(cluster, tmp_path)
+    tenant = site.options["tenant"]
+    producer = create_site(cluster, tmp_path, tenant, "producer")
+    cluster.cli("tenant", "keep", tenant, "cancelled=1ms")
+    with ready(site, "--pool=solo"):
+        failed, forgotten = site.decline.delay(), site.add.delay(1, 2)
+        assert [site.handle(result).wait(TIMEOUT).state for result in (failed, forgotten)] == ["dead", "succeeded"]
+    # The following records have a shorter retention than the result.
+    cluster.cli("tenant", "keep", tenant, "cancelled=1ms", "celery.state:any=1ms")
+    producer.app.AsyncResult(forgotten.id).forget()
+    chain = (site.add.si(1, 2) | site.add.si(3, 4)).delay()
+    producer.app.control.revoke(chain.id)
+    # Retention deletes this job no earlier than the records.
+    marker = site.client.enqueue(muster.NewJob("celery.state", delay="1h"))
+    marker.cancel()
+    eventually(lambda: marker.id not in {job.id for job in site.client.list_jobs()})
+
+    error = site.app.AsyncResult(failed.id).result
+    assert (type(error), error.args) == (celery_app.Declined, ("card declined", 402))
+    assert site.app.AsyncResult(forgotten.id).state == "PENDING"
+    cluster.cli("tenant", "keep", tenant)
+    assert site.add.apply_async((5, 6), task_id=failed.id).state == "PENDING"
+    with ready(site, "--pool=solo"):
+        eventually(lambda: site.jobs(chain))
+        assert site.handle(chain).wait(TIMEOUT).state == "cancelled"
+        assert site.app.AsyncResult(failed.id).get(**WAIT) == 11
+
+
 def test_revocation_is_stored_once(site):
     assert all(_revocations.store(site.client._connection, ["twice"], 17) for _ in range(2))
     assert [job.metadata["task"] for job in revocations(site)].count("twice") == 1
