@@ -212,7 +212,8 @@ def test_encrypted_hook_reads_the_failed_job(muster_server, tmp_path, app, booki
 
 
 @pytest.mark.parametrize("may_read_level", [False, True])
-def test_hook_is_not_sent_to_a_cluster_that_would_ignore_it(app, booking, monkeypatch, may_read_level):
+@pytest.mark.parametrize("options", [{"on_failure": muster.NewJob("undo")}, {"fail_on_timeout": True}])
+def test_option_is_not_sent_to_a_cluster_that_would_ignore_it(app, monkeypatch, options, may_read_level):
     def call(request, *_):
         yield 0
         if isinstance(request, admin_pb2.GetStatusRequest):
@@ -223,15 +224,16 @@ def test_hook_is_not_sent_to_a_cluster_that_would_ignore_it(app, booking, monkey
         return admin_pb2.GetUpgradeResponse(level=5)
 
     monkeypatch.setattr(app._connection, "call", call)
-    job, flow = booking[0].prepare("Rome"), muster.Workflow()
+    job, flow = muster.NewJob("book", **options), muster.Workflow()
     flow.add("book", job)
     for send in (
         lambda: app.enqueue(job),
+        lambda: app.enqueue(muster.NewJob("book", on_cancel=muster.NewJob("undo", fail_on_timeout=True))),
         lambda: app.enqueue_many([job]),
         lambda: app.run_workflow(flow),
         lambda: app.set_schedule("daily", job, every="1d"),
         lambda: app.open_batch(on_success=job),
-        lambda: app.set_event_rule("booked", event="asked", kind="book", on_failure=muster.NewJob("undo")),
+        lambda: app.set_event_rule("booked", event="asked", kind="book", **options),
     ):
         with pytest.raises(muster.NotDone, match="muster cluster upgrade"):
             send()
@@ -242,6 +244,7 @@ def test_hook_is_not_sent_to_a_cluster_that_would_ignore_it(app, booking, monkey
     [
         lambda job: job.start("a", muster.NewJob("child", on_failure="undo")),
         lambda job: job.on_success(muster.NewJob("child", on_failure="undo")),
+        lambda job: job.on_success(muster.NewJob("child", fail_on_timeout=True)),
         lambda job: job.continue_with(muster.NewJob("parent")),
     ],
 )

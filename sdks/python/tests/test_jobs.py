@@ -242,3 +242,9 @@ def test_schedules(app):
     app.delete_schedule("yearly")
     with pytest.raises(muster.NotFound):
         app.get_schedule("yearly")
+
+
+def test_fail_on_timeout_overrides_the_default_of_the_kind(app, cluster, queue):
+    cluster.cli("kind", "set", "strict", "--fail-on-timeout", "true")
+    handles = app.enqueue_many(muster.NewJob("strict", queue=queue, fail_on_timeout=value) for value in (None, False))
+    assert [handle.get().fail_on_timeout for handle in handles] == [True, False]

@@ -1,5 +1,8 @@
 """TLS, API keys and encrypted payloads."""
 
+import asyncio
+import json
+
 import pytest
 
 import jobs
@@ -45,6 +48,23 @@ def test_tls_with_keys_and_client_certificates(tmp_path, monkeypatch):
         cluster.start(1)
         files = {"certificate": tmp_path / "tls/client-shop.pem", "private_key": tmp_path / "tls/client-shop.key"}
         assert len(muster.Client(**connection, **files, key=key).list_jobs()) == 1
+
+
+def test_tenant_creation_can_be_repeated(tmp_path):
+    with Cluster(tmp_path, 1, "[identity]\nrequired = true") as cluster:
+        cluster.create_admin_key()
+        admin = muster.Client(address=cluster.address, key=cluster.variables["MUSTER_KEY"], timeout=TIMEOUT)
+        assert [admin.ensure_tenant("other") for _ in range(2)] == [True, False]
+        cluster.cli("tenant", "create", "template", "--weight", 7)
+        role = ("--role", "provisioner", "--prefix", "customer-", "--template", "template")
+        key = cluster.cli("key", "create", "--name", "signup", *role).strip()
+        client = muster.Client(address=cluster.address, key=key, timeout=TIMEOUT)
+        assert client.ensure_tenant("customer-1")
+        assert not asyncio.run(client.aensure_tenant("customer-1"))
+        assert json.loads(cluster.cli("tenant", "show", "customer-1", "-o", "json"))["weight"] == 7
+        for name in ("other", "missing"):
+            with pytest.raises(muster.NotDone, match=r"OUT_OF_RANGE.*prefix of this key"):
+                client.ensure_tenant(name)
 
 
 def test_compression_precedes_encryption(app, start_worker, queue, tmp_path):

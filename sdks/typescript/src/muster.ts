@@ -7,6 +7,7 @@ import { Outbox, type OutboxOptions } from "./client/outbox.js";
 import { Schedules } from "./client/schedules.js";
 import { type EnqueueMiddleware, Scope } from "./client/scope.js";
 import { type SignalledJob, signalWithStart } from "./client/signal-with-start.js";
+import { ensureTenant } from "./client/tenants.js";
 import type { OutboxConnection } from "./client/transaction.js";
 import { runWorkflow, WorkflowHandle, type WorkflowJobs, type WorkflowOptions } from "./client/workflows.js";
 import * as check from "./core/check.js";
@@ -123,6 +124,14 @@ export class Muster {
   /** A reference to an existing batch. */
   batch(id: string): BatchHandle {
     return new BatchHandle(this.#scope, check.uuid("id", id));
+  }
+
+  /**
+   * Creates a tenant unless it exists, and returns whether it did. The tenant gets the default settings, or those of the
+   * template if the client has a provisioning key.
+   */
+  ensureTenant(name: string): Promise<boolean> {
+    return ensureTenant(this.#scope, name);
   }
 
   /** Creates a worker. Register its handlers, then call `run`. */

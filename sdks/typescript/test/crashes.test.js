@@ -71,6 +71,24 @@ describe("crashes", { concurrency: 4 }, () => {
     });
   }
 
+  for (const [name, action, startWorkers, suffix = ""] of [
+    ["async", "hang", supervised],
+    ["blocking", "block", supervised],
+    ["isolated", "block", supervised, ".isolated"],
+    ["embedded", "block", embedded],
+  ]) {
+    test(`failOnTimeout prevents a second attempt: ${name} handler`, async (t) => {
+      const kind = `timeout.${name}`;
+      const job = await muster.enqueue(defineJob(kind + suffix, { timeout: "4s", failOnTimeout: true }), { action });
+      startWorkers(t, kind, suffix && { ISOLATE: "1" });
+      const { state, failOnTimeout, history } = await job.wait(WAIT);
+      assert.deepEqual([state, failOnTimeout], ["dead", true]);
+      // A worker reports a blocked process as crashed, shortly before the timeout.
+      const ends = history.map(({ end }) => end).filter((end) => end !== "handedBack");
+      assert.match(ends.join(), /^(timedOut|crashed)$/);
+    });
+  }
+
   test("suspects run one at a time if the application cannot be loaded twice", async (t) => {
     const env = { LISTEN: String(await freePort()) };
     assert.match(await onlyTheCulpritDies("port", "exit", () => supervised(t, "port", env)), errors.exit);

@@ -57,6 +57,11 @@ async function run(handler, timeline = [], featureLevel = 6) {
   return { ...outcome, longestResponse };
 }
 
+test("a child with failOnTimeout fails the attempt below feature level 6", async () => {
+  const handler = (job) => job.onSuccess(parent, 1, { failOnTimeout: true });
+  assert.match((await run(handler, [], 0)).error.message, /failOnTimeout needs release 0.5/);
+});
+
 for (const type of ["continued", "succeeded"])
   test(`a run that has ${type} delivers no signal while its last function finishes`, async () => {
     const signal = { name: "item", signalNumber: 1, type: "STEP_TYPE_SIGNAL", state: "STEP_STATE_SUCCEEDED" };

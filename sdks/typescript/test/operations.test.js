@@ -57,6 +57,13 @@ describe("operations", { concurrency: 4 }, () => {
     await assert.rejects(original.replay(), { name: "NotDoneError", reason: "UNIQUE_CONFLICT" });
   });
 
+  test("failOnTimeout overrides the default of the kind", async () => {
+    await cluster.cli("kind", "set", "strict", "--fail-on-timeout", "true");
+    const fails = async (options) =>
+      (await (await muster.enqueue(defineJob("strict"), 1, options)).get()).failOnTimeout;
+    assert.deepEqual([await fails({}), await fails({ failOnTimeout: false })], [true, false]);
+  });
+
   test("a list of delays is used in order, and its last delay repeats", async (t) => {
     const server = await TestServer.start({ binary: MUSTER });
     t.after(() => server.stop());

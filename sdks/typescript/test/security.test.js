@@ -7,6 +7,23 @@ import { Cluster, QUIET, run, until, WAIT } from "./support.js";
 
 const echo = defineJob("echo");
 
+test("a provisioning key creates tenants with its prefix, repeatably", async (t) => {
+  const cluster = await Cluster.start({ extra: "[identity]\nrequired = true\n", wait: false });
+  t.after(() => cluster.stop());
+  const connect = (key) => new Muster({ address: cluster.address, timeout: "90s", key });
+  const twice = async (muster, name) => [await muster.ensureTenant(name), await muster.ensureTenant(name)];
+  const adminKey = await until("the node issues a key", () =>
+    cluster.cli("admin", "init", "--config", cluster.config).catch(() => false),
+  );
+  cluster.env = { MUSTER_KEY: adminKey };
+  assert.deepEqual(await twice(connect(adminKey), "template"), [true, false]);
+  const role = ["--role", "provisioner", "--prefix", "customer-", "--template", "template"];
+  const signup = connect(await cluster.cli("key", "create", "--name", "signup", ...role));
+  assert.deepEqual(await twice(signup, "customer-1"), [true, false]);
+  for (const name of ["other", "template"])
+    await assert.rejects(signup.ensureTenant(name), { name: "NotDoneError", reason: "OUT_OF_RANGE" });
+});
+
 test("TLS, client certificates and API keys", async (t) => {
   const cluster = await Cluster.start({ secure: true });
   t.after(() => cluster.stop());

@@ -16,9 +16,9 @@ from ._errors import BulkEnqueueError, ClusterError, InvalidArgument, lacks_feat
 from ._handles import BatchHandle, JobHandle, SignalledHandle, WorkflowHandle, describe
 from ._info import JobInfo, JobState, Published, ScheduleInfo, schedule_info
 from ._ops import Op, awaitable, blocking
-from ._options import NewJob, Options, R, build_payload, build_spec, enum_choices, forbid
+from ._options import NewJob, Options, R, build_payload, build_spec, enum_choices, forbid, level_6_option
 from ._outbox import DEFAULT_TABLE, Outbox
-from ._proto import batches_pb2, events_pb2, schedules_pb2, workflows_pb2
+from ._proto import admin_pb2, batches_pb2, events_pb2, schedules_pb2, workflows_pb2
 from ._proto import jobs_pb2 as pb
 from ._schedule import ScheduleOptions, build_schedule
 from ._settings import Settings
@@ -80,8 +80,8 @@ class Client:
     def _enqueue(self, job: NewJob[R]) -> Op[JobHandle[R]]:
         """Enqueues a job. When this returns, a majority of the nodes has synced the job to disk."""
         spec = self._connection.prepare(job)
-        if spec.HasField("on_failure"):
-            yield from self._connection.check_hooks((spec,))
+        if option := level_6_option(spec):
+            yield from self._connection.require_level_6(option)
         with _tracing.send((spec,)):
             return self._handle(job, (yield from _producer.enqueue_one(self._connection, spec)))
 
@@ -92,7 +92,7 @@ class Client:
         """
         listed = check.items("jobs", jobs, 2**31)
         specs = [self._connection.prepare(job) for job in listed]
-        yield from self._connection.check_hooks(specs)
+        yield from self._connection.check_options(specs)
         outcomes: Sequence[pb.Enqueued | ClusterError]
         with _tracing.send(specs):
             if atomic and specs:
@@ -184,7 +184,7 @@ class Client:
         for name, (job, parents) in workflow._jobs.items():
             request.jobs.add(name=name, job=self._connection.prepare(job, f"{workflow_id}/{name}"), after=parents)
         specs = [member.job for member in request.jobs]
-        yield from self._connection.check_hooks(specs)
+        yield from self._connection.check_options(specs)
         with _tracing.send(specs):
             _producer.check_size("workflow", len(request.jobs), request.ByteSize())
             response = yield from self._connection.call(request, workflows_pb2.RunWorkflowResponse)
@@ -214,7 +214,7 @@ class Client:
                 forbid(field, spec, "id", "key", "run_at", "on_cancel", "unique", "batch", "wait_for")
                 callbacks.append(getattr(request, field))
                 callbacks[-1].CopyFrom(spec)
-        yield from self._connection.check_hooks(callbacks)
+        yield from self._connection.check_options(callbacks)
         with _tracing.send(callbacks):
             response = yield from self._connection.call(request, batches_pb2.OpenBatchResponse)
         return BatchHandle(self._connection, response.id)
@@ -261,7 +261,7 @@ class Client:
             if not isinstance(hook, NewJob):
                 raise check.invalid("on_failure", hook, "a NewJob")
             rule.job.on_failure.CopyFrom(self._connection.prepare(hook, name, rule.job.tenant))
-            yield from self._connection.check_hooks((rule.job,))
+        yield from self._connection.check_options((rule.job,))
         yield from self._connection.call(events_pb2.SetEventRuleRequest(rule=rule), events_pb2.SetEventRuleResponse)
 
     def _delete_event_rule(self, name: str) -> Op[None]:
@@ -273,7 +273,7 @@ class Client:
         """Creates or replaces a schedule. A paused schedule stays paused."""
         schedule = build_schedule(name, job, options)
         schedule.job.CopyFrom(self._connection.prepare(job, name))
-        yield from self._connection.check_hooks((schedule.job,))
+        yield from self._connection.check_options((schedule.job,))
         request = schedules_pb2.UpdateScheduleRequest(schedule=schedule, create_missing=True)
         return schedule_info((yield from self._connection.call(request, schedules_pb2.UpdateScheduleResponse)).schedule)
 
@@ -313,6 +313,20 @@ class Client:
         request = schedules_pb2.DeleteScheduleRequest(name=check.name("name", name))
         yield from self._connection.call(request, schedules_pb2.DeleteScheduleResponse)
 
+    def _ensure_tenant(self, name: str) -> Op[bool]:
+        """Creates a tenant unless it exists, and returns whether it did.
+
+        The tenant gets the default settings, or those of the template if the client has a provisioning key.
+        """
+        request = admin_pb2.CreateTenantRequest(tenant=admin_pb2.Tenant(name=check.name("name", name)))
+        try:
+            yield from self._connection.call(request, admin_pb2.CreateTenantResponse)
+        except ClusterError as error:
+            if error.reason != "TENANT_EXISTS":
+                raise
+            return False
+        return True
+
     enqueue, aenqueue = blocking(_enqueue), awaitable(_enqueue)
     enqueue_many, aenqueue_many = blocking(_enqueue_many), awaitable(_enqueue_many)
     signal_with_start, asignal_with_start = blocking(_signal_with_start), awaitable(_signal_with_start)
@@ -330,3 +344,4 @@ class Client:
     resume_schedule, aresume_schedule = blocking(_resume_schedule), awaitable(_resume_schedule)
     trigger_schedule, atrigger_schedule = blocking(_trigger_schedule), awaitable(_trigger_schedule)
     delete_schedule, adelete_schedule = blocking(_delete_schedule), awaitable(_delete_schedule)
+    ensure_tenant, aensure_tenant = blocking(_ensure_tenant), awaitable(_ensure_tenant)

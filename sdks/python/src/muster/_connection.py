@@ -17,7 +17,7 @@ from ._codec import Codec
 from ._errors import InvalidArgument, NotDone, needs_level_6
 from ._nodes import Nodes, backoff
 from ._ops import Call, Op
-from ._options import NewJob, with_hooks
+from ._options import NewJob, level_6_option, with_hooks
 from ._proto import admin_pb2
 from ._proto import jobs_pb2 as pb
 from ._settings import Config, Settings
@@ -128,10 +128,10 @@ class Connection:
                 codec.encrypt_payload(part.payload, call)
         return spec
 
-    def check_hooks(self, specs: Iterable[pb.JobSpec]) -> Op[None]:
-        """Rejects jobs with `on_failure` if the cluster could ignore it, as the nodes of release 0.4 do."""
-        if any(spec.HasField("on_failure") for spec in specs):
-            yield from self.require_level_6("on_failure")
+    def check_options(self, specs: Iterable[pb.JobSpec]) -> Op[None]:
+        """Rejects jobs with an option that the cluster could ignore, as the nodes of release 0.4 do."""
+        if option := next(filter(None, map(level_6_option, specs)), None):
+            yield from self.require_level_6(option)
 
     def require_level_6(self, feature: str) -> Op[None]:
         if self.intercept or self._has_level_6:

@@ -33,7 +33,7 @@ from ._handles import JobHandle
 from ._info import Event, Parent, error_info, job_state
 from ._notes import Notes
 from ._ops import Op, arun, awaitable, blocking, run
-from ._options import REPLAY_KEY, NewJob, forbid, is_debug
+from ._options import REPLAY_KEY, NewJob, forbid, is_debug, level_6_option
 from ._outcomes import SNOOZE_DELAY, CheckpointTooLarge, ChildRefused, StepNotKept, Stopped
 from ._proto import batches_pb2, jobs_pb2, workers_pb2
 from ._steps import Steps
@@ -264,8 +264,8 @@ class Context(Waits):
     def _prepare(self, job: NewJob[Any], distinction: str | None) -> jobs_pb2.JobSpec:
         """Prepares a job that this attempt creates."""
         spec = self._connection.prepare(job, distinction, self.tenant)
-        if spec.HasField("on_failure") and not self._has_level_6:
-            raise needs_level_6("on_failure")
+        if not self._has_level_6 and (option := level_6_option(spec)):
+            raise needs_level_6(option)
         return spec
 
     def _read_payload(self) -> tuple[bytes, str]:

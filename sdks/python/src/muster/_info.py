@@ -195,6 +195,8 @@ class JobInfo:
     successor: str = ""
     #: The id of the job that is enqueued if this job does not succeed.
     on_failure: str = ""
+    #: Whether the job becomes dead when an attempt times out.
+    fail_on_timeout: bool = False
 
     @property
     def finished(self) -> bool:
@@ -276,6 +278,7 @@ def job_info(job: pb.Job, codec: Codec) -> JobInfo:
         unread_signals=job.unread_signals,
         successor=job.successor,
         on_failure=job.on_failure,
+        fail_on_timeout=job.fail_on_timeout,
     )
 
 

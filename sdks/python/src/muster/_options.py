@@ -163,6 +163,8 @@ class Options(TypedDict, total=False):
     max_crashes: int | None
     backoff: Backoff | None
     timeout: Duration | None
+    #: If true, the job becomes dead when an attempt exceeds `timeout`, instead of being retried.
+    fail_on_timeout: bool | None
     heartbeat_timeout: Duration | None
     expires_in: Duration | None
     deadline: Duration | None
@@ -254,6 +256,7 @@ _FIELDS: dict[str, tuple[str, Callable[[str, Any], Any]]] = {
     "max_crashes": ("max_crashes", _limited(check.integer, 1, 100)),
     "backoff": ("backoff", _wrapped(Backoff)),
     "timeout": ("attempt_timeout", _limited(check.duration, 0.001, MONTH)),
+    "fail_on_timeout": ("fail_on_timeout", check.flag),
     "heartbeat_timeout": ("heartbeat_timeout", _limited(check.duration, 1, MONTH)),
     "expires_in": ("expires_in", _limited(check.duration, 0.001)),
     "deadline": ("deadline", _limited(check.duration, 1)),
@@ -306,6 +309,15 @@ def with_hooks(spec: pb.JobSpec) -> list[pb.JobSpec]:
     if spec.HasField("on_failure"):
         parts.append(spec.on_failure)
     return parts
+
+
+def level_6_option(spec: pb.JobSpec) -> str | None:
+    """Returns the name of an option of this job that the nodes of release 0.4 would ignore, if it has one."""
+    if spec.HasField("on_failure"):
+        return "on_failure"
+    if spec.fail_on_timeout or (spec.HasField("on_cancel") and spec.on_cancel.fail_on_timeout):
+        return "fail_on_timeout"
+    return None
 
 
 def forbid(role: str, spec: pb.JobSpec, *options: str) -> pb.JobSpec:

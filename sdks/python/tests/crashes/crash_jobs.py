@@ -22,6 +22,11 @@ async def healthy_async(seconds: float):
     await asyncio.sleep(seconds)
 
 
+@app.job("healthy-isolated", isolate=True)
+def healthy_isolated(seconds: float):
+    time.sleep(seconds)
+
+
 @app.job("segfault")
 def segfault():
     ctypes.string_at(0)

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from crash_jobs import app, block_loop, healthy, healthy_async, hold_gil, kill_worker, segfault
+from crash_jobs import app, block_loop, healthy, healthy_async, healthy_isolated, hold_gil, kill_worker, segfault
 from harness import WorkerProcess
 from muster_harness import TIMEOUT
 
@@ -56,3 +56,19 @@ def test_only_the_culprits_die(cluster, queue, tmp_path, culprit, culprits, erro
     assert all(error in job.error.message for job in unsuccessful), [job.error for job in unsuccessful]
     # The test is meaningful only if the culprit interrupted healthy jobs.
     assert any(job.history[0].outcome == "crashed" for job in finished if job.state == "succeeded")
+
+
+@pytest.mark.parametrize(
+    ("job", "arguments"),
+    [(healthy, [3600]), (healthy_async, [3600]), (healthy_isolated, [3600]), (block_loop, []), (hold_gil, [])],
+    ids=lambda value: getattr(value, "kind", ""),
+)
+def test_fail_on_timeout_prevents_a_second_attempt(cluster, queue, tmp_path, job, arguments):
+    app.configure(address=cluster.address, timeout=TIMEOUT, attempt_timeout=TIMEOUT)
+    handle = job.using(queue=queue, timeout="3s", fail_on_timeout=True).enqueue(*arguments)
+    with WorkerProcess(tmp_path, "-q", queue, target="crash_jobs:app", MUSTER_ADDRESS=cluster.address):
+        finished = handle.wait(TIMEOUT)
+    assert (finished.state, finished.fail_on_timeout) == ("dead", True)
+    # A worker reports a blocked process as crashed, shortly before the timeout.
+    outcomes = [attempt.outcome for attempt in finished.history if attempt.outcome != "handed_back"]
+    assert outcomes in (["timed_out"], ["crashed"])

@@ -103,6 +103,8 @@ export interface JobInfo {
   progress: Progress | undefined;
   attempts: number;
   maxAttempts: number;
+  /** Whether the job becomes dead when an attempt times out. */
+  failOnTimeout: boolean;
   crashes: number;
   history: AttemptInfo[];
   /** Names of the function steps that succeeded. Empty once the job has succeeded, unless its kind retains steps. */
@@ -266,6 +268,7 @@ export function jobInfo(codec: Codec, job: JobJson): JobInfo {
     },
     attempts: job.attempts ?? 0,
     maxAttempts: job.maxAttempts ?? 0,
+    failOnTimeout: job.failOnTimeout ?? false,
     crashes: job.crashes ?? 0,
     history: (job.attemptHistory ?? []).map((attempt) => ({
       number: attempt.number ?? 0,

@@ -49,6 +49,8 @@ export interface JobOptions {
   backoff?: Backoff;
   /** The time limit of one attempt. Default: 10 minutes. */
   timeout?: Duration;
+  /** The job becomes dead when an attempt exceeds `timeout`, instead of being retried. Default: false. */
+  failOnTimeout?: boolean;
   /** An attempt loses its lease after this long without a heartbeat, progress, checkpoint or log line. */
   heartbeatTimeout?: Duration;
   /** The job expires if it has not started this long after becoming available. */
@@ -205,6 +207,7 @@ const JOB_ENCODERS: Encoders<JobOptions> = {
   maxCrashes: (value) => ({ maxCrashes: check.integer("maxCrashes", value, 1, 100) }),
   backoff: (value) => ({ backoff: encodeBackoff(value) }),
   timeout: (value) => ({ attemptTimeout: check.duration("timeout", value, 1) }),
+  failOnTimeout: (value) => ({ failOnTimeout: check.boolean("failOnTimeout", value) }),
   heartbeatTimeout: (value) => ({ heartbeatTimeout: check.duration("heartbeatTimeout", value, SECOND) }),
   expiresIn: (value) => ({ expiresIn: check.duration("expiresIn", value, 1, check.DECADE) }),
   deadline: (value) => ({ deadline: check.duration("deadline", value, SECOND, check.DECADE) }),

@@ -37,13 +37,13 @@ export class Scope {
     readonly middleware: readonly EnqueueMiddleware[],
     /** If undefined, the cluster chooses the API key's only tenant or `default`. */
     readonly tenant: string | undefined,
-    /** False in an attempt whose lease shows that the cluster would ignore `onFailure`. */
-    readonly hasFailureHooks = true,
+    /** False in an attempt whose lease shows that the cluster would ignore `onFailure` and `failOnTimeout`. */
+    readonly hasLevel6 = true,
   ) {}
 
-  forAttempt(tenant: string, hasFailureHooks: boolean): Scope {
-    if (hasFailureHooks) return this.withTenant(tenant);
-    return new Scope(this.backend, this.codec, this.middleware, tenant, hasFailureHooks);
+  forAttempt(tenant: string, hasLevel6: boolean): Scope {
+    if (hasLevel6) return this.withTenant(tenant);
+    return new Scope(this.backend, this.codec, this.middleware, tenant, hasLevel6);
   }
 
   withTenant(tenant: string | undefined): Scope {
@@ -88,6 +88,11 @@ export class SpecBuilder {
     this.#pending.push(work);
   }
 
+  #requireLevel6(option: string): void {
+    if (!this.scope.hasLevel6)
+      throw new NotDoneError({ code: "unimplemented", reason: "CALL_UNSUPPORTED", message: needsRelease5(option) });
+  }
+
   #options(request: JobRequest): EnqueueOptions {
     if (!request?.job) check.invalid("job", request, "a job from definition.with(input)");
     const { kind, options: defaults, onFailure } = checkDefinition(request.job);
@@ -110,6 +115,7 @@ export class SpecBuilder {
     const { onCancel, onFailure, ...options } = all;
     const { kind, version, input: schema } = request.job;
     const spec = encodeOptions(options);
+    if (spec.failOnTimeout) this.#requireLevel6("failOnTimeout");
     spec.kind = kind;
     if (version !== 1) spec.schemaVersion = version;
     if (!place) {
@@ -131,12 +137,7 @@ export class SpecBuilder {
     else seal(payload);
     if (onCancel !== undefined) spec.onCancel = this.#build(onCancel, owner.tenant, "an onCancel job", call ?? spec.id);
     if (onFailure !== undefined) {
-      if (!this.scope.hasFailureHooks)
-        throw new NotDoneError({
-          code: "unimplemented",
-          reason: "CALL_UNSUPPORTED",
-          message: needsRelease5("onFailure"),
-        });
+      this.#requireLevel6("onFailure");
       spec.onFailure = this.#build(onFailure, owner.tenant, "an onFailure job", call ?? spec.id);
     }
     this.scope.backend.described?.(spec, all);

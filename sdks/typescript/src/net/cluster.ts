@@ -16,12 +16,17 @@ export function isFinished(job: JobJson): boolean {
   return /_(SUCCEEDED|DEAD|CANCELLED|EXPIRED)$/.test(job.state ?? "");
 }
 
+/** Whether the job has a field that the nodes of release 0.4 do not know. */
+function hasNewField(spec: JobSpecJson): boolean {
+  return (spec.onFailure ?? spec.failOnTimeout ?? spec.onCancel?.failOnTimeout) !== undefined;
+}
+
 /** The backend that talks to a real cluster. */
 export class Cluster implements Backend {
   #http: Http;
   #producer: Producer;
   #redirected = false;
-  #hasFailureHooks = false;
+  #knowsNewFields = false;
 
   constructor(
     settings: Settings,
@@ -58,14 +63,14 @@ export class Cluster implements Backend {
   }
 
   enqueue(spec: JobSpecJson): Promise<EnqueuedJson> {
-    return spec.onFailure && !this.#hasFailureHooks ? this.#enqueueAlone(spec) : this.#producer.enqueue(spec);
+    return !this.#knowsNewFields && hasNewField(spec) ? this.#enqueueAlone(spec) : this.#producer.enqueue(spec);
   }
 
-  /** An older node rejects a whole request that contains `onFailure`, including the jobs of other callers. */
+  /** An older node rejects a whole request that contains an unknown field, including the jobs of other callers. */
   async #enqueueAlone(spec: JobSpecJson): Promise<EnqueuedJson> {
     const [result] = await this.#producer.enqueueMany([spec], false);
     if (result?.status !== "fulfilled") throw result?.reason;
-    this.#hasFailureHooks = true;
+    this.#knowsNewFields = true;
     return result.value;
   }
 

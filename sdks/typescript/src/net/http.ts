@@ -52,11 +52,12 @@ function failureOf(address: string, status: number, text: string): Failure {
     if (info?.domain === "muster") {
       const { message = "" } = error;
       // The JSON API of an older node rejects the unknown field in every call that describes jobs.
-      const lacksHooks = info.reason === "REQUEST_UNREADABLE" && message.includes("field name 'onFailure'");
+      const option =
+        info.reason === "REQUEST_UNREADABLE" && /field name '(onFailure|failOnTimeout)'/.exec(message)?.[1];
       return Failure.ofCluster({
         code: error.code ?? "unknown",
         reason: info.reason ?? "",
-        message: lacksHooks ? needsRelease5("onFailure") : message,
+        message: option ? needsRelease5(option) : message,
         field: detail("BadRequest")?.fieldViolations?.[0]?.field,
         retryAfter: parseDuration(detail("RetryInfo")?.retryDelay),
         facts: info.metadata,

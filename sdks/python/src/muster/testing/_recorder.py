@@ -197,6 +197,7 @@ class Recorder:
             kind=spec.kind,
             payload=spec.payload,
             metadata=spec.metadata,
+            fail_on_timeout=spec.fail_on_timeout,
             state=pb.JOB_STATE_AVAILABLE,
         )
         self._pending.append(spec)
