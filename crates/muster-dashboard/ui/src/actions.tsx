@@ -4,14 +4,16 @@ import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { newId, readFresh, UNKNOWN, write } from './api';
+import { affectsOthers } from './combined';
 import { capital, count, counted, number, priority } from './format';
 import { gather } from './gather';
 import { KEEP_STEPS, keepsSteps, stepsQuestion } from './hooks';
 import { formatJson, typedPayload } from './json';
 import { changed } from './live';
 import { Act, May, To } from './parts';
+import { Resume } from './pauses';
 import type { CallError } from './refusal';
-import { address, go, route } from './route';
+import { address, go, param, route } from './route';
 import type { CountHistoryResponse, DeadGroup, EndedJobs, Job } from './types';
 
 /** What is asked now. */
@@ -306,11 +308,11 @@ export const deleteJobs = (jobs: Job[], then?: string): void =>
 const displayedJobs = (group: DeadGroup): EndedJobs => ({ group: group.id, endedBefore: new Date(Date.parse(group.lastAt ?? '') + 1).toISOString() });
 
 /** Revives the jobs of a group, many of them as fast as wanted. */
-const startGroupRedrive = (group: DeadGroup, parent?: string): Promise<boolean> | void =>
-  number(group.jobs) === 1 && group.lastJobId && !parent
+const startGroupRedrive = (group: DeadGroup, parent?: string, tenants?: string): Promise<boolean> | void =>
+  number(group.jobs) === 1 && group.lastJobId && !parent && !tenants
     ? redrive([{ id: group.lastJobId }])
     : ask({
-        title: `Redrive ${counted(group.jobs, 'dead job')} of kind ${group.kind}?`,
+        title: `Redrive ${counted(group.jobs, 'dead job')} of kind ${group.kind}${tenants ? ` in ${number(group.tenantCount) > 1 ? counted(group.tenantCount, 'tenant') : `tenant ${tenants}`}` : ''}?`,
         text: parent ? (
           <>Children that a parent’s step owns are skipped. Redrive their parents instead, such as <To page="job" query={{ id: parent }}>the parent of the newest job</To>. Detached children and other jobs are enqueued again.</>
         ) : (
@@ -318,16 +320,16 @@ const startGroupRedrive = (group: DeadGroup, parent?: string): Promise<boolean> 
         ),
         button: 'Start redrive',
         fields: [
-          { name: 'limit', least: 1, label: 'Maximum number of jobs', hint: 'Use a small number to test a fix on the newest jobs. Leave empty to redrive all jobs.' },
+          { name: 'limit', least: 1, label: 'Maximum number of jobs', hint: `Use a small number to test a fix on the newest jobs. Leave empty to redrive all jobs.${number(group.tenantCount) > 1 ? ' The maximum and the rate apply to all tenants together.' : ''}` },
           { name: 'rate', least: 1, label: 'Jobs per second', hint: 'Limits the load on downstream services. Leave empty for no limit.' },
           { name: 'changes', label: 'Payload changes (JSON merge patch)', hint: 'Optional. These fields replace the same fields in each payload; null removes a field.' },
           KEEP_STEPS,
         ],
         run: ({ limit, rate, changes, ...values }) =>
           act(async () => {
-            const request = { jobs: displayedJobs(group), limit: given(limit), rate: given(rate) && { count: given(rate) }, mergeJson: given(changes), keepSteps: keepsSteps(values) };
+            const request = { jobs: displayedJobs(group), limit: given(limit), rate: given(rate) && { count: given(rate) }, mergeJson: given(changes), keepSteps: keepsSteps(values), tenants };
             await write('DeadJobService/StartRedrive', request);
-            go(address('dead'));
+            go(address('dead', { scope: tenants ? 'all' : param('scope'), tenants: param('tenants') }));
             return 'Redrive started.';
           }),
       });
@@ -340,7 +342,8 @@ const workflowOfSteps = async (group: DeadGroup, filter: EndedJobs, workflow?: s
 };
 
 /** Redrives a group, or links to a workflow if the redrive would skip every job. A failed check does not prevent the redrive. */
-export const redriveGroup = async (group: DeadGroup): Promise<boolean | void> => {
+export const redriveGroup = async (group: DeadGroup, pattern = '*'): Promise<boolean | void> => {
+  if (affectsOthers(group)) return startGroupRedrive(group, undefined, number(group.tenantCount) > 1 ? pattern : group.lastJobTenant);
   const filter = { ...displayedJobs(group), notRedriven: true };
   const newest = (await gather(filter, 1).catch(() => undefined))?.jobs[0];
   const workflow = await workflowOfSteps(group, filter, newest?.workflow).catch(() => undefined);
@@ -399,7 +402,7 @@ export const prioritise = (jobs: Job[], now = 'normal'): void =>
       touch('JobService/SetPriority', jobs, 'changed', `changed to ${priority} priority`, undefined, { priority: `PRIORITY_${priority?.toUpperCase()}` }),
   });
 
-type Pausable = 'queue' | 'kind' | 'schedule';
+export type Pausable = 'queue' | 'kind' | 'schedule';
 
 const pausing = (what: Pausable, does: 'Pause' | 'Resume', name: string, note?: string): [string, object] => {
   const noun = capital(what);
@@ -419,12 +422,12 @@ const pause = (what: Pausable, name: string): void =>
     run: ({ note }) => change(...pausing(what, 'Pause', name, note), `${capital(what)} ${name} paused.`),
   });
 
-export const resume = (what: Pausable, name: string): Promise<boolean> => change(...pausing(what, 'Resume', name), `${capital(what)} ${name} resumed.`);
+export const resume = (what: Pausable, name: string, done = `${capital(what)} ${name} resumed.`): Promise<boolean> => change(...pausing(what, 'Resume', name), done);
 
 /** The button that pauses it, or the one that resumes it. */
 export const Pause = ({ what, of }: { what: Pausable; of: { name: string; paused?: boolean } }) => (
   <May right="OPERATE">
-    <Act run={() => (of.paused ? resume : pause)(what, of.name)}>{of.paused ? 'Resume' : 'Pause'}</Act>
+    {of.paused ? <Resume what={what} name={of.name} /> : <Act run={() => pause(what, of.name)}>Pause</Act>}
   </May>
 );
 

@@ -174,7 +174,7 @@ export const editRule = (rule: AlertRule, webhooks: string[]): void => {
         const current = await findRule(rule.name);
         if (!current || conditionOf(current) !== condition) throw new Error('this rule was deleted or replaced after you opened the form');
         const values = Object.fromEntries(formFields(condition, current, webhooks).map(({ name, value = '' }) => [name, value]));
-        await write('AlertService/SetAlertRule', { rule: parseRule(condition, rule.name, { ...values, ...edits }) });
+        await write('AlertService/SetAlertRule', { rule: { ...parseRule(condition, rule.name, { ...values, ...edits }), tenants: current.tenants } });
         return `Rule ${rule.name} saved.`;
       }),
   });

@@ -45,14 +45,15 @@ const limit = (wait: LimitWait): Sentence => {
       {scope(wait)}
     </To>
   );
+  const shared = wait.rule?.shared ? 'shared ' : '';
   const behind = number(wait.waiting) > 1 ? ` ${counted(wait.waiting, 'job')} are waiting for this limit.` : '';
   switch (wait.cause) {
     case 'CAUSE_FULL':
       return {
-        title: <>The concurrency limit for {link} has been reached</>,
+        title: <>The {shared}concurrency limit for {link} has been reached</>,
         more: (
           <>
-            The next job starts when a running job finishes ({count(wait.running)} running).{behind}
+            The next job starts when a running job finishes ({count(wait.running)} running{shared && '; the jobs of other tenants also use this limit'}).{behind}
             {wait.holders?.slice(0, 3).map((id) => (
               <span key={id} class="line">
                 Running: <JobLink id={id} />
@@ -63,17 +64,17 @@ const limit = (wait: LimitWait): Sentence => {
       };
     case 'CAUSE_RATE':
       return {
-        title: <>The rate limit for {link} has been reached</>,
+        title: <>The {shared}rate limit for {link} has been reached</>,
         more: `${wait.rule?.rate ? `The limit is ${perTime(wait.rule.rate)}. ` : ''}${wait.opensAt ? `The next job can start ${ago(wait.opensAt)}.` : ''}${behind}`,
       };
     case 'CAUSE_THROTTLED':
       return {
-        title: <>A downstream service has throttled {link}</>,
+        title: <>A downstream service has throttled {link}{shared && ' in all tenants that share its limit'}</>,
         more: `${wait.opensAt ? `Throttling ends ${ago(wait.opensAt)}.` : ''}${behind}`,
       };
     default:
       return {
-        title: <>The job’s cost exceeds the burst size for {link}</>,
+        title: <>The job’s cost exceeds the burst size {shared && 'of the shared limit '}for {link}</>,
         more: `The job needs ${counted(wait.cost, 'token')} and cannot start until you increase the limit’s burst size.`,
       };
   }

@@ -2,6 +2,7 @@
 
 import type { ComponentChildren, JSX } from 'preact';
 import { read } from './api';
+import { canCombine, findCombined, TenantList } from './combined';
 import { type Dead, findDead } from './dead';
 import { ago, count, counted, failure, isId, millis, number, percent, plain, span, sum } from './format';
 import { gather } from './gather';
@@ -9,7 +10,7 @@ import { useLive } from './live';
 import { To } from './parts';
 import { seesAllTenants } from './range';
 import { failingBuilds } from './rollout-status';
-import { tenant } from './route';
+import { param, tenant } from './route';
 import { queryStats } from './statistics';
 import { formatTime } from './time';
 import type { Activity, AlertRule, AlertRuleStatus, DeadGroup, Explanation, JobPage, ListAlertsResponse, QueryStatsRequest, RecentFailure, Schedule, StatsGroup } from './types';
@@ -37,12 +38,14 @@ const FAILING_RATE = 0.1;
 /** A kind whose last failure is older than this is no longer reported. */
 const FAILURE_MAX_AGE = 15 * 60_000;
 const MAX_ERROR_LENGTH = 200;
+/** Replaces the tenant in the topic of a problem that affects several tenants. */
+const SEVERAL_TENANTS = '*';
 /** The number of jobs with unread signals that are counted. */
 const MAX_UNREAD_JOBS = 100;
 
 /** Dead jobs count as the same problem as their kind's current failures only if one of them died recently. */
-export const deadTopic = ({ kind, lastAt }: DeadGroup): string | undefined =>
-  Date.now() - Date.parse(lastAt ?? '') <= FAILURE_MAX_AGE ? topic('failing', tenant.value, kind) : undefined;
+export const deadTopic = ({ kind, lastAt, tenantCount, lastJobTenant = tenant.value }: DeadGroup): string | undefined =>
+  Date.now() - Date.parse(lastAt ?? '') <= FAILURE_MAX_AGE ? topic('failing', number(tenantCount) > 1 ? SEVERAL_TENANTS : lastJobTenant, kind) : undefined;
 
 const inTenant = (owner: string | undefined): ComponentChildren => owner !== tenant.value && <> in tenant <b>{owner}</b></>;
 
@@ -76,6 +79,23 @@ const failingKind = ({ tenant: owner, kind, lastFailure, failingSince, total }: 
   ),
 });
 
+/** One entry for a kind that is failing in several tenants. `latest` has the most recent failure. */
+const failingInTenants = (latest: StatsGroup, groups: StatsGroup[], isPartial: boolean): Incident => {
+  const { tenant: owner, kind, lastFailure } = latest;
+  const summary = <><b>{kind}</b> is failing in {isPartial && 'at least '}<b>{counted(groups.length, 'tenant')}</b></>;
+  const error = <LatestError owner={owner} of={lastFailure} />;
+  const query = { id: lastFailure?.jobId, tenant: owner };
+  return {
+    id: `failing ${SEVERAL_TENANTS} ${kind}`,
+    label: 'failing',
+    topic: topic('failing', SEVERAL_TENANTS, kind),
+    note: <>{summary}. <To page="job" query={query} class="inline">Latest failure</To>: {error}</>,
+    title: <>{summary}: {error}</>,
+    more: <TenantList names={groups.map((group) => group.tenant)} total={groups.length} page="kind" query={{ name: kind }} />,
+    children: <To page="job" query={query} class="button">View failure</To>,
+  };
+};
+
 const expiringKind = ({ tenant: owner, kind, total, depth }: StatsGroup): Incident => ({
   id: `expiring ${owner} ${kind}`,
   label: 'expiring',
@@ -103,9 +123,9 @@ const firingAlerts = ({ tenant: owner, rule, firing = [] }: AlertRuleStatus): In
   firing.map(({ subject, since, summary }) => ({
     id: `alert ${owner} ${rule.name} ${subject}`,
     label: 'alert',
-    topic: alertTopic(owner, rule, subject),
+    topic: alertTopic(rule.tenants ? SEVERAL_TENANTS : owner, rule, subject),
     note: <>Alert <To page="alerts" query={{ tenant: owner }} class="inline">{rule.name}</To> has been firing since {formatTime(since, 'minute')}</>,
-    title: <>Alert <b>{rule.name}</b>{inTenant(owner)} fired {ago(since)}: <AlertSummary text={summary} owner={owner} /></>,
+    title: <>Alert <b>{rule.name}</b>{inTenant(owner)} fired {ago(since)}: {rule.tenants ? summary : <AlertSummary text={summary} owner={owner} />}</>,
     more: `Firing since ${formatTime(since)}. The figures are from that time`,
     children: <To page="alerts" query={{ tenant: owner }} class="button">View alert</To>,
   }));
@@ -156,28 +176,39 @@ const isHandledByParents = async ({ tenant: owner, kind, lastFailure }: StatsGro
 const findIncidents = async (): Promise<Record<'failing' | 'builds' | 'expiring' | 'alerts' | 'unread', Incident[]>> => {
   const allTenants = seesAllTenants();
   const request: QueryStatsRequest = { allTenants, groupBy: ['STATS_DIMENSION_TENANT', 'STATS_DIMENSION_KIND'], limit: 200 };
-  const [hour, recent, { rules = [] }, builds, unread] = await Promise.all([
+  const [hour, recent, { rules = [] }, builds, unread, combines] = await Promise.all([
     queryStats({ ...request, since: '3600s' }),
     queryStats({ ...request, since: '300s' }),
     read<ListAlertsResponse>('AlertService/ListAlerts', { allTenants, firingOnly: true }),
     failingBuilds(),
     unreadSignals(),
+    canCombine(),
   ]);
   const kinds = hour.groups?.filter((group) => group.kind) ?? [];
   const deadByTenant = new Map<string | undefined, Promise<Dead>>();
   const deadOf = (owner: string | undefined): Promise<Dead> => {
-    const dead = deadByTenant.get(owner) ?? findDead(owner);
+    const dead = deadByTenant.get(owner) ?? (owner === SEVERAL_TENANTS ? findCombined().then((found) => found ?? findDead()) : findDead(owner));
     deadByTenant.set(owner, dead);
     return dead;
   };
-  const failing = await Promise.all(kinds.map(async (group) => {
-    if (!group.failingSince || Date.parse(hour.to ?? '') - Date.parse(group.lastFailure?.at ?? '') > FAILURE_MAX_AGE) return [];
+  // The failing tenants of each kind. A tenant that the user has selected keeps its own entry.
+  const byKind = new Map<string, { group: StatsGroup; incident: Incident }[]>();
+  for (const group of kinds) {
+    if (!group.failingSince || Date.parse(hour.to ?? '') - Date.parse(group.lastFailure?.at ?? '') > FAILURE_MAX_AGE) continue;
     // While all jobs of a kind are in backoff, it has no recent attempts but is still failing.
     const latest = recent.groups?.find((other) => other.tenant === group.tenant && other.kind === group.kind)?.total;
     const [activity, period] = finishedAttempts(latest) ? [latest, '5 minutes'] : [group.total, 'hour'];
-    if (number(activity?.failureRate) < FAILING_RATE) return [];
-    const isHandled = number(group.total?.dead) > 0 && (await isHandledByParents(group, deadOf(group.tenant)).catch(() => false));
-    return isHandled ? [] : [failingKind(group, activity, period)];
+    if (number(activity?.failureRate) < FAILING_RATE) continue;
+    const key = `${combines && group.tenant !== param('tenant') ? SEVERAL_TENANTS : group.tenant} ${group.kind}`;
+    byKind.set(key, [...(byKind.get(key) ?? []), { group, incident: failingKind(group, activity, period) }]);
+  }
+  const failing = await Promise.all([...byKind.values()].map(async (entries) => {
+    const groups = entries.map(({ group }) => group);
+    const latest = groups.reduce((one, other) => (Date.parse(other.lastFailure?.at ?? '') > Date.parse(one.lastFailure?.at ?? '') ? other : one));
+    const isSeveral = groups.length > 1;
+    const allHaveDead = groups.every((group) => number(group.total?.dead) > 0);
+    if (allHaveDead && (await isHandledByParents(latest, deadOf(isSeveral ? SEVERAL_TENANTS : latest.tenant)).catch(() => false))) return [];
+    return isSeveral ? [failingInTenants(latest, groups, number(hour.moreGroups) > 0)] : entries.map(({ incident }) => incident);
   }));
   return { failing: failing.flat(), builds, unread, expiring: kinds.filter((group) => number(group.total?.expired)).map(expiringKind), alerts: rules.flatMap(firingAlerts) };
 };

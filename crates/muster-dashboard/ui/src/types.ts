@@ -119,6 +119,7 @@ export type JobDefaults = {
   heartbeatTimeout?: Duration;
   deadline?: Duration;
   retainSteps?: boolean;
+  failOnTimeout?: boolean;
 };
 
 export type GetQueueRequest = {
@@ -574,6 +575,7 @@ export type AlertRule = {
   grouping?: AlertGrouping;
   notify?: AlertDestination[];
   minDuration?: Duration;
+  tenants?: string;
 };
 
 export type FailureRateCondition = {
@@ -889,10 +891,19 @@ export type DeadGroup = {
   lastJobId?: string;
   commonMessage?: string;
   children?: boolean;
+  tenants?: TenantJobs[];
+  tenantCount?: string;
+  lastJobTenant?: string;
+};
+
+export type TenantJobs = {
+  tenant?: string;
+  jobs?: string;
 };
 
 export type ListDeadGroupsRequest = {
   consistency?: Consistency;
+  tenants?: string;
 };
 
 export type ListDeadGroupsResponse = {
@@ -910,6 +921,7 @@ export type StartRedriveRequest = {
   payload?: Payload;
   mergeJson?: string;
   keepSteps?: boolean;
+  tenants?: string;
 };
 
 export type StartRedriveResponse = {
@@ -929,6 +941,9 @@ export type Redrive = {
   stopped?: boolean;
   skipped?: SkippedJobs[];
   replay?: boolean;
+  tenants?: string;
+  remainingTenants?: string[];
+  remainingTenantCount?: string;
 };
 
 export type SkippedJobs = {
@@ -1092,6 +1107,15 @@ export type WriteRecordRequest = {
 export type WriteRecordResponse = {
 };
 
+export type StoreRecordsRequest = {
+  records?: JobSpec[];
+  minRetention?: Duration;
+  outliveCorrelated?: boolean;
+};
+
+export type StoreRecordsResponse = {
+};
+
 export type ReadRecordsRequest = {
   kind?: string;
   key?: string;
@@ -1103,6 +1127,11 @@ export type ReadRecordsRequest = {
 export type ReadRecordsResponse = {
   records?: Record[];
   cursor?: string;
+};
+
+export type Provisioning = {
+  prefix?: string;
+  template?: string;
 };
 
 export type Grant = {
@@ -1117,12 +1146,14 @@ export type Key = {
   createdAt?: Timestamp;
   expiresAt?: Timestamp;
   usedAt?: Timestamp;
+  provisioning?: Provisioning;
 };
 
 export type CreateKeyRequest = {
   name?: string;
   grants?: Grant[];
   ttl?: Duration;
+  provisioning?: Provisioning;
 };
 
 export type CreateKeyResponse = {
@@ -1164,7 +1195,7 @@ export type GetCallerResponse = {
   dashboardReadOnly?: boolean;
 };
 
-export type Role = "ROLE_UNSPECIFIED" | "ROLE_VIEWER" | "ROLE_PRODUCER" | "ROLE_WORKER" | "ROLE_OPERATOR" | "ROLE_TENANT_ADMIN" | "ROLE_CLUSTER_ADMIN" | "ROLE_AUDITOR" | "ROLE_APPLICATION";
+export type Role = "ROLE_UNSPECIFIED" | "ROLE_VIEWER" | "ROLE_PRODUCER" | "ROLE_WORKER" | "ROLE_OPERATOR" | "ROLE_TENANT_ADMIN" | "ROLE_CLUSTER_ADMIN" | "ROLE_AUDITOR" | "ROLE_APPLICATION" | "ROLE_PROVISIONER";
 
 export type LimitKey = {
   key?: string;
@@ -1242,6 +1273,7 @@ export type JobSpec = {
   onCancel?: JobSpec;
   unique?: Unique;
   onFailure?: JobSpec;
+  failOnTimeout?: boolean;
   tags?: string[];
   heartbeatTimeout?: Duration;
   deadline?: Duration;
@@ -1391,6 +1423,7 @@ export type Job = {
   successor?: string;
   onFailure?: string;
   onFailureJob?: JobSpec;
+  failOnTimeout?: boolean;
 };
 
 export type Progress = {
@@ -1771,6 +1804,7 @@ export type CancelJobsResponse = {
   running?: number;
   states?: JobState[];
   nextPageToken?: string;
+  startedAt?: Timestamp;
 };
 
 export type SetCancelGraceRequest = {
@@ -1923,6 +1957,7 @@ export type Limit = {
   unlimited?: boolean;
   note?: string;
   use?: LimitUse;
+  shared?: boolean;
 };
 
 export type LimitUse = {
@@ -1944,6 +1979,7 @@ export type DeleteLimitRequest = {
   level?: LimitLevel;
   tenants?: string;
   names?: string;
+  shared?: boolean;
 };
 
 export type DeleteLimitResponse = {
@@ -1955,6 +1991,7 @@ export type ListLimitsRequest = {
 
 export type ListLimitsResponse = {
   limits?: Limit[];
+  sharedLimits?: Limit[];
 };
 
 export type ExplainLimitRequest = {
@@ -1972,6 +2009,7 @@ export type ExplainLimitResponse = {
   holders?: string[];
   waiters?: string[];
   tooCostly?: string[];
+  shared?: ExplainLimitResponse[];
 };
 
 export type ExplainLimitResponse_State = "STATE_UNSPECIFIED" | "STATE_OPEN" | "STATE_FULL" | "STATE_SHUT" | "STATE_THROTTLED" | "STATE_PAUSED";
@@ -2126,6 +2164,55 @@ export type DebugKind = {
 
 export type StatsDimension = "STATS_DIMENSION_UNSPECIFIED" | "STATS_DIMENSION_TENANT" | "STATS_DIMENSION_QUEUE" | "STATS_DIMENSION_KIND";
 
+export type PatternTarget = {
+  level?: LimitLevel;
+  name?: string;
+  tenants?: string;
+};
+
+export type PauseByPatternRequest = {
+  target?: PatternTarget;
+  note?: string;
+};
+
+export type PauseByPatternResponse = {
+  tenantCount?: string;
+};
+
+export type ResumeByPatternRequest = {
+  target?: PatternTarget;
+};
+
+export type ResumeByPatternResponse = {
+  tenantCount?: string;
+};
+
+export type SetDefaultsByPatternRequest = {
+  target?: PatternTarget;
+  set?: JobDefaults;
+  clear?: string[];
+};
+
+export type SetDefaultsByPatternResponse = {
+  defaults?: JobDefaults;
+  tenantCount?: string;
+};
+
+export type ListPatternSettingsRequest = {
+};
+
+export type ListPatternSettingsResponse = {
+  settings?: PatternSettings[];
+};
+
+export type PatternSettings = {
+  target?: PatternTarget;
+  pausedAt?: Timestamp;
+  pausedBy?: string;
+  note?: string;
+  defaults?: JobDefaults;
+};
+
 export type CopyJobRequest = {
   id?: string;
   newId?: string;
@@ -2159,13 +2246,14 @@ export type StartReplayRequest = {
   rate?: RateLimit;
   limit?: string;
   includeOlder?: boolean;
+  tenants?: string;
 };
 
 export type StartReplayResponse = {
   id?: string;
 };
 
-export type Right = "RIGHT_UNSPECIFIED" | "RIGHT_FIND" | "RIGHT_READ" | "RIGHT_ENQUEUE" | "RIGHT_CANCEL" | "RIGHT_WORK" | "RIGHT_OPERATE" | "RIGHT_LIMIT" | "RIGHT_READ_KEYS" | "RIGHT_MANAGE_KEYS" | "RIGHT_READ_CLUSTER" | "RIGHT_MANAGE_TENANTS" | "RIGHT_MANAGE_CLUSTER" | "RIGHT_AUDIT" | "RIGHT_AUTOMATE" | "RIGHT_READ_PAYLOADS";
+export type Right = "RIGHT_UNSPECIFIED" | "RIGHT_FIND" | "RIGHT_READ" | "RIGHT_ENQUEUE" | "RIGHT_CANCEL" | "RIGHT_WORK" | "RIGHT_OPERATE" | "RIGHT_LIMIT" | "RIGHT_READ_KEYS" | "RIGHT_MANAGE_KEYS" | "RIGHT_READ_CLUSTER" | "RIGHT_MANAGE_TENANTS" | "RIGHT_MANAGE_CLUSTER" | "RIGHT_AUDIT" | "RIGHT_AUTOMATE" | "RIGHT_READ_PAYLOADS" | "RIGHT_CREATE_TENANTS";
 
 export type RolloutTarget = {
   kind?: string;

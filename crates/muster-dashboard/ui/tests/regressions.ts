@@ -483,3 +483,116 @@ scenario('positions in a cold backlog are shown as lower bounds', async (page) =
   await page.getByText('At least 3 earlier jobs').waitFor();
   await page.unrouteAll({ behavior: 'ignoreErrors' });
 });
+
+/** Creates tenants in which one job of `kind` has died with the same error. */
+const addFailingTenants = async (kind: string, tenants: string[]): Promise<void> => {
+  for (const name of tenants) {
+    await call('TenantService/CreateTenant', { tenant: { name } });
+    await enqueue({ kind, maxAttempts: 1 }, name);
+    const { jobs: [job] } = await call<{ jobs: [{ id: string; fence: string }] }>('WorkerService/FetchJobs', { kinds: [{ kind }] }, name);
+    await call('WorkerService/ReportAttempt', { report: { jobId: job.id, fence: job.fence, failed: { error: { message: '<b>bad</b> deployment' } } } }, name);
+  }
+};
+
+const countAvailable = async (kind: string, tenant: string): Promise<number> =>
+  (await call<JobPage>('JobService/ListJobs', { kind, states: ['JOB_STATE_AVAILABLE'] }, tenant)).jobs?.length ?? 0;
+
+scenario('a failure in several tenants is listed once, and redriven in the matching tenants', async (page) => {
+  const customers = ['eu-1', 'eu-2', 'eu-3', 'eu-4'];
+  await addFailingTenants('invoice', [...customers, 'us-1']);
+  await visit(page, `${cluster.url}/`);
+  await page.locator('.attention').getByText('5 dead', { exact: true }).waitFor();
+  await page.locator('.attention').getByText('invoice is failing in 5 tenants').waitFor();
+  assert.equal(await page.locator('.attention li').filter({ hasText: 'invoice' }).count(), 1);
+  await visit(page, `${cluster.url}/dead?tenants=eu-*`);
+  const row = page.locator('tr').filter({ hasText: 'invoice' });
+  assert.match(await row.innerText(), /^4\s+invoice[^]*eu-1 \(1\)[^]*1 more tenant[^]*<b>bad<\/b> deployment/);
+  assert.match((await row.getByRole('link', { name: 'eu-2' }).getAttribute('href')) ?? '', /tenant=eu-2&group=/);
+  assert.match((await row.getByRole('link', { name: 'Latest job' }).getAttribute('href')) ?? '', /tenant=eu-4&id=/);
+  assert.deepEqual(await barriers(page), []);
+  await clickInRow(page, 'invoice', 'Redrive');
+  await page.getByText('Redrive 4 dead jobs of kind invoice in 4 tenants?').waitFor();
+  await click(page, 'Start redrive');
+  await card(page, 'Redrives').locator('tr').filter({ hasText: 'eu-*' }).getByText('done').waitFor();
+  assert.deepEqual(await Promise.all([...customers, 'us-1'].map((name) => countAvailable('invoice', name))), [1, 1, 1, 1, 0]);
+});
+
+scenario('a stopped redrive in several tenants names the remaining tenants', async (page) => {
+  await addFailingTenants('remind', ['slow-1', 'slow-2', 'slow-3']);
+  const { id } = await call<{ id: string }>('DeadJobService/StartRedrive', { tenants: 'slow-*', jobs: { kind: 'remind' }, rate: { count: 1, period: '3600s' } });
+  await call('DeadJobService/StopRedrive', { id });
+  await visit(page, `${cluster.url}/dead`);
+  assert.match(await page.locator('tr').filter({ hasText: 'slow-*' }).innerText(), /[23] remaining: slow-\d, slow-\d/);
+});
+
+scenario('dead jobs are not combined across tenants below feature level 6, or for a single tenant', async (page) => {
+  await addFailingTenants('legacy', ['old-1', 'old-2']);
+  for (const [rpc, fields] of [['GetStatus', { featureLevel: 5 }], ['ListTenants', { tenants: [{ name: 'old-1' }] }]] as const) {
+    await overrideResponse(page, rpc, fields);
+    await visit(page, `${cluster.url}/dead?tenant=old-1&scope=all`);
+    await page.getByText('1 dead job in 1 group').waitFor();
+    assert.doesNotMatch(await page.locator('main').innerText(), /All tenants|failed|Could not refresh/);
+    await page.unrouteAll({ behavior: 'ignoreErrors' });
+  }
+});
+
+scenario('a limit that tenants share is labelled, and is changed without affecting the ordinary rule', async (page) => {
+  const rule = { level: 'LIMIT_LEVEL_KIND', tenants: '*', names: 'llm' };
+  await call('LimitService/SetLimit', { limit: { ...rule, concurrency: 9 } });
+  await call('LimitService/SetLimit', { limit: { ...rule, concurrency: 1, shared: true } });
+  await enqueue({ kind: 'llm' });
+  await fetchJob('llm');
+  await visit(page, `${cluster.url}/job?id=${await enqueue({ kind: 'llm' })}`);
+  await page.getByText('The shared concurrency limit for kind llm').getByRole('link').click();
+  await page.getByRole('heading', { name: /Concurrency limit reached.*shared by \*/ }).waitFor();
+  await visit(page, `${cluster.url}/limits`);
+  await clickInRow(page, 'llm shared', 'Edit');
+  await page.getByLabel('Maximum concurrent jobs').fill('2');
+  await click(page, 'Save limit');
+  await page.locator('tr').filter({ hasText: 'llm shared' }).getByText('2 concurrent jobs').waitFor();
+  await clickInRow(page, 'llm shared', 'Delete');
+  await click(page, 'Delete limit');
+  await page.locator('tr').filter({ hasText: 'llm shared' }).waitFor({ state: 'detached' });
+  assert.equal((await findLimit('llm'))?.concurrency, 9);
+});
+
+scenario('a pause for several tenants names its pattern, and is resumed separately from the own pause', async (page) => {
+  await call('TenantService/CreateTenant', { tenant: { name: 'held-1' } });
+  await call('TenantPatternService/PauseByPattern', { target: { level: 'LIMIT_LEVEL_KIND', name: 'sync', tenants: 'held-*' } });
+  await call('KindService/PauseKind', { kind: 'sync' }, 'held-1');
+  await visit(page, `${cluster.url}/kind?name=sync&tenant=held-1`);
+  await page.getByText('Paused in all tenants that match held-*').waitFor();
+  await click(page, 'End this tenant’s pause');
+  assert.match(await notice(page), /a pattern still pauses the kind/);
+  assert.equal(await page.getByRole('button', { name: 'Resume', exact: true }).count(), 0);
+  await click(page, 'Resume in held-*');
+  await click(page, 'Resume in these tenants');
+  await page.getByRole('button', { name: 'Pause', exact: true }).waitFor();
+});
+
+scenario('editing an alert rule keeps its tenants', async (page) => {
+  await call('AlertService/SetAlertRule', { rule: { name: 'fleet', deadJobs: '500', tenants: '*' } });
+  await visit(page, `${cluster.url}/alerts`);
+  await clickInRow(page, 'fleet', 'Edit');
+  await page.getByLabel('New dead jobs, at least').fill('600');
+  await click(page, 'Save rule');
+  assert.match(await page.locator('tr').filter({ hasText: '600 new dead jobs' }).innerText(), /In all tenants that match \*/);
+});
+
+scenario('failing on a timeout is shown, and survives editing other defaults and copying a job', async (page) => {
+  await call('KindService/SetKindDefaults', { kind: 'strict', set: { failOnTimeout: true } });
+  await visit(page, `${cluster.url}/kind?name=strict`);
+  await click(page, 'Edit');
+  await page.getByLabel('Maximum attempts').fill('7');
+  await click(page, 'Save');
+  await card(page, 'Job defaults').getByText('7', { exact: true }).waitFor();
+  assert.match(await card(page, 'Job defaults').innerText(), /Fails without a retry/);
+  const id = await enqueue({ kind: 'once', failOnTimeout: true });
+  await call('JobService/CancelJob', { id });
+  await visit(page, `${cluster.url}/job?id=${id}`);
+  await page.getByText('Fails without a retry').waitFor();
+  await click(page, 'Enqueue a copy');
+  await click(page, 'Enqueue');
+  assert.match(await notice(page), /^Job enqueued/);
+  assert.deepEqual((await listJobs({ kind: 'once' })).map((job) => job.failOnTimeout), [true, true]);
+});

@@ -63,7 +63,7 @@ const Firing = ({ rules }: { rules: AlertRuleStatus[] }): JSX.Element => {
           columns={[
             { head: 'Rule', cell: ({ rule }) => <Pill tone="bad">{rule.name}</Pill> },
             { head: 'Applies to', cell: ({ rule, subject }) => subjectLink(rule, subject) },
-            { head: 'Problem when the alert fired', cell: ({ summary }) => <AlertSummary text={summary} owner={tenant.value} /> },
+            { head: 'Problem when the alert fired', cell: ({ rule, summary }) => (rule.tenants ? summary : <AlertSummary text={summary} owner={tenant.value} />) },
             { head: 'Since', cell: ({ since }) => <>{formatTime(since)}<span class="line faint">{ago(since)}</span></>, n: true },
           ]}
         />
@@ -119,7 +119,7 @@ export const AlertsPage = (): JSX.Element => {
                   columns={[
                     { head: 'Rule', cell: ({ rule }) => <b class="nowrap">{rule.name}</b> },
                     { head: 'State', cell: ruleState },
-                    { head: 'Fires when', cell: ({ rule }) => <>{describeCondition(rule)}{!rule.schedule && <small>{selection(rule)}</small>}</> },
+                    { head: 'Fires when', cell: ({ rule }) => <>{describeCondition(rule)}{!rule.schedule && <small>{selection(rule)}</small>}{rule.tenants && <small>In all tenants that match {rule.tenants}</small>}</> },
                     { head: 'Notifies', cell: ({ rule }) => destinations(rule), wide: true },
                     { head: '', cell: (status) => <RuleButtons of={status} webhooks={webhooks} />, n: true },
                   ]}

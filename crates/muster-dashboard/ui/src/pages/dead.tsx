@@ -1,14 +1,14 @@
 // Dead jobs in groups of one cause, to be redriven together.
 
 import { change, complain, discardGroup, redriveGroup } from '../actions';
-import { may, readFresh } from '../api';
+import { may, read, readFresh } from '../api';
+import { AffectedTenants, canCombine, findCombined, LatestJob, RedriveTenants } from '../combined';
 import { findDead } from '../dead';
 import { ago, count, counted, failure, number, perTime } from '../format';
-import { gather } from '../gather';
 import { useLive } from '../live';
-import { Act, Card, Empty, May, Pill, Shown, Table, Title, To } from '../parts';
-import { address, go, param } from '../route';
-import type { DeadGroup, Redrive } from '../types';
+import { Act, Card, Choice, Empty, Filter, May, Pill, Shown, Table, Title, To } from '../parts';
+import { address, go, param, tenant } from '../route';
+import type { DeadGroup, Explanation, Redrive } from '../types';
 import { JobList } from './jobs';
 
 /** Letters of an error in a row. */
@@ -31,6 +31,7 @@ export const Redrives = ({ replays = false }) => {
         id={(redrive) => redrive.id}
         columns={[
           { head: 'Started', cell: (redrive) => ago(redrive.begunAt) },
+          ...(redrives.some((redrive) => redrive.tenants) ? [{ head: 'Tenants', cell: (redrive: Redrive) => <RedriveTenants of={redrive} /> }] : []),
           { head: 'State', cell: (redrive) => <>{state(redrive)} {redrive.waits && <small>{redrive.waits}</small>}</> },
           { head: done, cell: (redrive) => `${count(redrive.revived)}${number(redrive.limit) ? ` of at most ${count(redrive.limit)}` : ''}`, n: true },
           { head: 'Skipped', cell: (redrive) => count(redrive.notRevived), n: true },
@@ -52,7 +53,8 @@ export const Redrives = ({ replays = false }) => {
 const CHILDREN = 'The failures of these children were passed to their parents. If a parent did not succeed, redrive the parent, which starts its child again.';
 
 /** Opens the parent of a group's newest job. */
-const openParent = (group: DeadGroup) => gather({ group: group.id }, 1).then(({ jobs }) => jobs[0] && go(address('job', { id: jobs[0].parent })), complain);
+const openParent = ({ lastJobId, lastJobTenant = tenant.value }: DeadGroup) =>
+  read<Explanation>('JobService/ExplainJob', { id: lastJobId }, lastJobTenant).then(({ job }) => go(address('job', { id: job.parent, tenant: lastJobTenant })), complain);
 
 const Group = ({ group }: { group: DeadGroup }) => (
   <>
@@ -78,8 +80,15 @@ const Group = ({ group }: { group: DeadGroup }) => (
 );
 
 export const DeadPage = () => {
-  const live = useLive('dead', findDead);
   const wanted = param('group');
+  const pattern = param('tenants') || '*';
+  const wantsAll = !wanted && (param('scope') || (param('tenant') ? 'own' : 'all')) === 'all';
+  const live = useLive(`dead ${wantsAll} ${pattern}`, async () => {
+    const combined = wantsAll ? await findCombined(pattern) : undefined;
+    return { ...(combined ?? (await findDead())), combined: Boolean(combined) };
+  });
+  const several = useLive(`several ${live.value?.combined}`, canCombine, { pause: 15_000 }).value || live.value?.combined;
+  const all = wantsAll && several;
   const group = live.value?.groups.find((one) => one.id === wanted);
   if (wanted) {
     return (
@@ -94,10 +103,20 @@ export const DeadPage = () => {
   }
   return (
     <>
-      <Title side={<>Not yet redriven, grouped by kind and error <To page="jobs" query={{ state: 'dead' }} class="button">Select a time range</To></>}>Dead jobs</Title>
+      <Title
+        side={
+          <>
+            Not yet redriven, grouped by kind and error{' '}
+            {all ? <Filter name="tenants" label="Tenant pattern" /> : <To page="jobs" query={{ state: 'dead' }} class="button">Select a time range</To>}
+            {several && <Choice name="scope" chosen={all ? 'all' : 'own'} options={{ own: `Tenant ${tenant.value}`, all: 'All tenants' }} />}
+          </>
+        }
+      >
+        Dead jobs
+      </Title>
       <Redrives />
       <Shown live={live}>
-        {({ groups, jobs, moreGroups, moreJobs, incomplete }) => (
+        {({ groups, jobs, moreGroups, moreJobs, incomplete, combined }) => (
           <Card title={`${counted(jobs, 'dead job')} in ${counted(groups.length + number(moreGroups), 'group')}`} note={incomplete ? 'Too many jobs to count; these totals are incomplete' : ''}>
             {groups.length ? (
               <Table
@@ -105,11 +124,12 @@ export const DeadPage = () => {
                 id={(one) => one.id}
                 columns={[
                   { head: 'Jobs', cell: (one) => count(one.jobs), n: true },
-                  { head: 'Kind', cell: (one) => <><To page="dead" query={{ group: one.id }}>{one.kind}</To> {one.children && <Pill tone="calm">children</Pill>}</> },
-                  { head: 'Last error', cell: (one) => <code class="text">{failure(one.error).slice(0, ERROR) || 'No error reported'}</code> },
+                  { head: 'Kind', cell: (one) => <>{number(one.tenantCount) > 1 ? one.kind : <To page="dead" query={{ group: one.id, tenant: one.lastJobTenant ?? tenant.value }}>{one.kind}</To>} {one.children && <Pill tone="calm">children</Pill>}</> },
+                  ...(combined ? [{ head: 'Tenants', cell: (one: DeadGroup) => <AffectedTenants group={one} /> }] : []),
+                  { head: 'Last error', cell: (one) => <><code class="text">{failure(one.error).slice(0, ERROR) || 'No error reported'}</code>{combined && <small class="line"><LatestJob group={one} /></small>}</> },
                   { head: 'Last seen', cell: (one) => ago(one.lastAt), n: true, wide: true },
                   { head: 'First seen', cell: (one) => ago(one.firstAt), n: true, wide: true },
-                  { head: '', cell: (one) => (one.children ? <Act run={() => openParent(one)}>Latest parent</Act> : may('OPERATE') && <Act run={() => redriveGroup(one)}>Redrive</Act>), n: true },
+                  { head: '', cell: (one) => (one.children ? <Act run={() => openParent(one)}>Latest parent</Act> : may('OPERATE') && <Act run={() => redriveGroup(one, pattern)}>Redrive</Act>), n: true },
                 ]}
               />
             ) : (

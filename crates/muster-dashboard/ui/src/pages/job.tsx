@@ -316,6 +316,7 @@ const facts = (job: Job): Fact[] => [
   ['Requeued without a result', job.returns && `${counted(job.returns, 'time')} in a row`],
   ['Retry backoff', job.backoff && backoff(job.backoff)],
   ['Attempt timeout', job.attemptTimeout && span(millis(job.attemptTimeout))],
+  ['On attempt timeout', job.failOnTimeout && 'Fails without a retry'],
   ['Heartbeat timeout', job.heartbeatTimeout && span(millis(job.heartbeatTimeout))],
   ['Deadline', clock(job.deadline)],
   ['Scheduled for', clock(job.runAt)],

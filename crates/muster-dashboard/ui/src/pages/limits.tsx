@@ -1,10 +1,12 @@
 // The rule book, and what one limit lets through.
 
+import { Fragment } from 'preact';
 import { act, ask, change } from '../actions';
 import { may, read, readFresh, write } from '../api';
 import { ago, count, counted, number, perTime, plain } from '../format';
 import { useLive } from '../live';
 import { Act, Card, Empty, Filter, May, Pill, Shown, Table, Title, To } from '../parts';
+import { matchesTenant } from '../patterns';
 import { param, tenant } from '../route';
 import type { Explanation, Job, Limit, LimitState, ListLimitsResponse } from '../types';
 import { COLUMNS } from './jobs';
@@ -19,6 +21,11 @@ export const allows = (limit: Limit): string =>
 
 const named = (limit: Limit): string => [plain(limit.level), limit.names].filter(Boolean).join(' ');
 
+const sharing = (limit?: Limit): string => (limit?.shared ? `All tenants that match ${limit.tenants} share this limit. ` : '');
+
+/** The shared limiters that apply to the selected tenant. */
+export const sharedLimiters = (state?: LimitState): LimitState[] => state?.shared?.filter(({ rules }) => matchesTenant(rules?.[0]?.tenants)) ?? [];
+
 /** The cluster fills in the count where none was given. That one must follow a new count. */
 const ownBurst = (limit?: Limit): string => (limit?.rate?.burst === limit?.rate?.count ? '' : String(limit?.rate?.burst ?? ''));
 
@@ -32,8 +39,9 @@ const selector = (scope = 'key', names = ''): Limit => ({
 /** `SetLimit` replaces the whole limit, so the edits are applied to its current state. */
 const save = async (opened: Limit | undefined, values: Record<string, string>, edits: Record<string, string>): Promise<string> => {
   const { level, tenants, names } = opened ?? selector(values.level, values.names);
-  const { limits = [] } = await readFresh<ListLimitsResponse>('LimitService/ListLimits');
-  const current = limits.find((limit) => limit.level === level && limit.tenants === tenants && limit.names === names);
+  const shared = opened?.shared;
+  const { limits = [], sharedLimits = [] } = await readFresh<ListLimitsResponse>('LimitService/ListLimits');
+  const current = (shared ? sharedLimits : limits).find((limit) => limit.level === level && limit.tenants === tenants && limit.names === names);
   if (opened && !current) throw new Error('this limit was deleted after you opened the form');
   const concurrency = Number(edits.concurrency ?? current?.concurrency ?? 0);
   // A newly entered rate uses the period and burst size that the form shows, even if they were not edited.
@@ -42,14 +50,14 @@ const save = async (opened: Limit | undefined, values: Record<string, string>, e
   const seconds = period === undefined ? current?.rate?.period : `${Number(period) || 1}s`;
   const rate = Number(starts) ? { count: Number(starts), period: seconds, burst: Number(burst) || undefined } : undefined;
   const unlimited = current?.unlimited && !rate && !concurrency;
-  await write('LimitService/SetLimit', { limit: { level, tenants, names, concurrency, rate, unlimited, note: edits.note ?? current?.note } });
+  await write('LimitService/SetLimit', { limit: { level, tenants, names, shared, concurrency, rate, unlimited, note: edits.note ?? current?.note } });
   return 'Limit saved.';
 };
 
 const edit = (limit?: Limit) =>
   ask({
-    title: limit ? `Edit the limit for ${named(limit)}` : 'Set a limit',
-    text: `The limit applies immediately and overrides less specific limits with the same scope. Running jobs continue.${limit ? '' : ' If this limit already exists, settings that you leave empty are kept.'}`,
+    title: limit ? `Edit the ${limit.shared ? 'shared ' : ''}limit for ${named(limit)}` : 'Set a limit',
+    text: `${sharing(limit)}The limit applies immediately and overrides less specific limits with the same scope. Running jobs continue.${limit ? '' : ' If this limit already exists, settings that you leave empty are kept.'}`,
     button: 'Save limit',
     fields: [
       ...(limit
@@ -69,29 +77,29 @@ const edit = (limit?: Limit) =>
 
 const remove = (limit: Limit) =>
   ask({
-    title: `Delete the limit for ${named(limit)}?`,
-    text: `Current setting: ${allows(limit)}. After deletion, the next most specific limit applies, if there is one.`,
+    title: `Delete the ${limit.shared ? 'shared ' : ''}limit for ${named(limit)}?`,
+    text: `${sharing(limit)}Current setting: ${allows(limit)}. After deletion, the next most specific limit applies, if there is one.`,
     button: 'Delete limit',
-    run: () => change('LimitService/DeleteLimit', { level: limit.level, tenants: limit.tenants, names: limit.names }, 'Limit deleted.'),
+    run: () => change('LimitService/DeleteLimit', { level: limit.level, tenants: limit.tenants, names: limit.names, shared: limit.shared }, 'Limit deleted.'),
   });
 
 export const LimitsPage = () => {
-  const live = useLive('limits', () => readFresh<{ limits?: Limit[] }>('LimitService/ListLimits'));
+  const live = useLive('limits', () => readFresh<ListLimitsResponse>('LimitService/ListLimits'));
   return (
     <>
       <Title side={<May right="LIMIT"><button type="button" onClick={() => edit()}>Set a limit</button></May>}>Limits</Title>
       <Card>
         <Shown live={live}>
-          {({ limits = [] }) =>
-            limits.length ? (
+          {({ limits = [], sharedLimits = [] }) =>
+            limits.length + sharedLimits.length ? (
               <Table
-                rows={limits}
-                id={(limit) => `${limit.level} ${limit.tenants} ${limit.names}`}
+                rows={[...sharedLimits, ...limits]}
+                id={(limit) => `${limit.level} ${limit.tenants} ${limit.names} ${limit.shared}`}
                 columns={[
                   {
                     head: 'Scope',
                     cell: (limit) =>
-                      <To page="limit" query={{ level: plain(limit.level), name: HAVE_NAMES.includes(plain(limit.level)) ? limit.names : '' }}>{named(limit)}</To>,
+                      <><To page="limit" query={{ level: plain(limit.level), name: HAVE_NAMES.includes(plain(limit.level)) ? limit.names : '' }}>{named(limit)}</To> {limit.shared && <Pill tone="run">shared</Pill>}</>,
                   },
                   { head: 'Tenants', cell: (limit) => limit.tenants || '*', wide: true },
                   { head: 'Limit', cell: allows },
@@ -107,7 +115,7 @@ export const LimitsPage = () => {
                   {
                     head: '',
                     n: true,
-                    cell: (limit) => may('LIMIT') && (
+                    cell: (limit) => may(limit.shared ? 'MANAGE_TENANTS' : 'LIMIT') && (
                       <span class="buttons">
                         {!limit.unlimited && <button type="button" onClick={() => edit(limit)}>Edit</button>}
                         <button type="button" onClick={() => remove(limit)}>Delete</button>
@@ -162,6 +170,10 @@ const Which = () => (
 
 export const LimitPage = () => (HAVE_NAMES.includes(param('level')) && /^$|\*/.test(param('name')) ? <Which /> : <One />);
 
+/** The tenant's own limiter is omitted if only shared limits restrict the name. */
+const limiters = (own: LimitState): LimitState[] =>
+  sharedLimiters(own).length && !own.rules && own.state === 'STATE_OPEN' ? (own.shared ?? []) : [own, ...(own.shared ?? [])];
+
 const One = () => {
   const wanted = param('level') || 'key';
   const name = param('name');
@@ -174,7 +186,7 @@ const One = () => {
       </div>
       <Title
         side={
-          live.value?.state === 'STATE_THROTTLED' && may('OPERATE') && (
+          (live.value?.state === 'STATE_THROTTLED' || (may('READ_CLUSTER') && live.value?.shared?.some(({ state }) => state === 'STATE_THROTTLED'))) && may('OPERATE') && (
             <Act first run={() => change('LimitService/OpenLimitKey', { key: name }, `Key ${name} is no longer throttled.`)}>
               End throttling
             </Act>
@@ -184,9 +196,9 @@ const One = () => {
         {wanted} {name}
       </Title>
       <Shown live={live}>
-        {(limit) => (
-          <>
-            <Card title={STATES[limit.state ?? ''] ?? 'No limit applies'} note={['STATE_SHUT', 'STATE_THROTTLED'].includes(limit.state ?? '') && limit.opensAt && `Jobs can start again ${ago(limit.opensAt)}`}>
+        {(own) => limiters(own).map((limit) => (
+          <Fragment key={sharing(limit.rules?.[0])}>
+            <Card title={<>{STATES[limit.state ?? ''] ?? 'No limit applies'} {limit !== own && <Pill tone="run">shared by {limit.rules?.[0]?.tenants}</Pill>}</>} note={['STATE_SHUT', 'STATE_THROTTLED'].includes(limit.state ?? '') && limit.opensAt && `Jobs can start again ${ago(limit.opensAt)}`}>
               <dl>
                 <div><dt>Running</dt><dd>{count(limit.running)}</dd></div>
                 <div><dt>Waiting</dt><dd>{counted(limit.waiting, 'job')}</dd></div>
@@ -204,8 +216,8 @@ const One = () => {
               <Jobs title="Waiting for this limit" ids={limit.waiters} />
               <Jobs title="Cost exceeds the burst size" ids={limit.tooCostly} />
             </div>
-          </>
-        )}
+          </Fragment>
+        ))}
       </Shown>
     </>
   );

@@ -4,7 +4,7 @@ import type { ComponentChildren } from 'preact';
 import { Pause } from '../actions';
 import { readFresh } from '../api';
 import { KindDebug } from '../debug';
-import { Defaults } from '../defaults';
+import { Defaults, PatternDefaults } from '../defaults';
 import { Why } from '../explain';
 import { capital, count, LIVE } from '../format';
 import { useLive } from '../live';
@@ -16,7 +16,7 @@ import { ScalingAdvice } from '../scaling';
 import { ActivityCharts, PeriodChoice } from '../statistics';
 import type { LimitState, Queue } from '../types';
 import { JobList } from './jobs';
-import { allows } from './limits';
+import { allows, sharedLimiters } from './limits';
 
 export const Named = <T extends Queue>({ what, facts, children }: { what: 'queue' | 'kind'; facts: (of: T) => Fact[]; children?: ComponentChildren }) => {
   const name = param('name');
@@ -24,6 +24,7 @@ export const Named = <T extends Queue>({ what, facts, children }: { what: 'queue
   const live = useLive(`${what} ${name}`, async () => (await readFresh<Record<typeof what, T>>(`${capital(what)}Service/Get${capital(what)}`, own))[what]);
   const limit = useLive(`limit ${name}`, () => readFresh<LimitState>('LimitService/ExplainLimit', { level: `LIMIT_LEVEL_${what.toUpperCase()}`, name }), { pause: 10_000 });
   const rule = limit.value?.rules?.[0];
+  const shared = sharedLimiters(limit.value).flatMap(({ rules }) => rules?.[0] ?? []);
   return (
     <>
       <div class="crumbs"><To page={`${what}s`}>{capital(what)}s</To></div>
@@ -38,13 +39,15 @@ export const Named = <T extends Queue>({ what, facts, children }: { what: 'queue
                   ['Wait reason', now.available && <Why {...own} />],
                   ...LIVE.map((state): Fact => [capital(state), now[state] && <To page="jobs" query={{ ...own, state }}>{count(now[state])}</To>]),
                   ...facts(now),
-                  ['Limit', limit.value && (rule ? <To page="limit" query={{ level: what, name }}>{allows(rule)}</To> : 'none')],
+                  ['Limit', limit.value && (rule ? <To page="limit" query={{ level: what, name }}>{allows(rule)}</To> : !shared.length && 'none')],
+                  ['Shared limit', shared.length && <To page="limit" query={{ level: what, name }}>{shared.map(allows).join('; ')}</To>],
                 ]}
               />
             </Card>
             <div class="column">
               <ScalingAdvice {...own} />
               <Defaults what={what} name={name} of={now.defaults} />
+              <PatternDefaults what={what} name={name} />
             </div>
           </div>
         )}

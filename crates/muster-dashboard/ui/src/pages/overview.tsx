@@ -2,8 +2,9 @@
 
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import { redriveGroup, resume, resumeTenant } from '../actions';
+import { redriveGroup, resumeTenant } from '../actions';
 import { may, read, readFresh, status } from '../api';
+import { affectsOthers, findCombined, LatestJob, TenantList } from '../combined';
 import { Day, Figures } from '../day';
 import { findDead } from '../dead';
 import { elsewhere } from '../elsewhere';
@@ -14,7 +15,7 @@ import { faults } from '../health';
 import { deadTopic, mergeIncidents, topic, useIncidents } from '../incidents';
 import { useLive } from '../live';
 import { Act, Bar, Card, Choice, Empty, Pill, Problem, Shown, Table, Title, To } from '../parts';
-import { PausedBy } from '../pauses';
+import { PausedBy, Resume } from '../pauses';
 import { findQueues } from '../queues';
 import { ActiveRollouts, Remedy } from '../rollout-status';
 import { param, tenant } from '../route';
@@ -46,11 +47,14 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
   const [most, setMost] = useState(LINES);
   const slow = useLive('slow', () => gather({ suspectedStuck: true }, SLOW), { pause: 30_000 }).value?.jobs ?? [];
   const dead = useLive('dead', findDead, { pause: 4000 });
+  const combined = useLive('combined', async () => (await findCombined()) ?? null, { pause: 4000 });
   const stuck = useLive('unroutable', () => read<{ groups?: Unroutable[] }>('JobService/ListUnroutable'), { pause: 4000 });
   const others = useLive('elsewhere', elsewhere, { pause: 15_000 });
   const schedules = useLive('paused', () => readFresh<{ schedules?: Schedule[] }>('ScheduleService/ListSchedules', { pageSize: 1000 }), { pause: 15_000 });
   const incidents = useIncidents(schedules.value?.schedules);
-  const died = dead.value?.groups.filter((group) => !group.children) ?? [];
+  // The groups cover all tenants until the user selects one.
+  const died = (param('tenant') || combined.error || combined.value === null ? dead : combined).value?.groups.filter((group) => !group.children) ?? [];
+  const diedElsewhere = (param('tenant') && combined.value?.groups.filter((group) => !group.children && affectsOthers(group))) || [];
   const lost = stuck.value?.groups ?? [];
   const deadTopics = died.slice(0, most).map(deadTopic);
   const lostTopics = lost.slice(0, most).map(({ kind }) => topic('unserved', tenant.value, kind));
@@ -65,9 +69,9 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
   const wrong = faults(status.value);
   const stopped = own?.suspended !== undefined && own;
   const troubles = others.value ?? [];
-  const total = lists.flat().length + wrong.length + (stopped ? 1 : 0) + died.length + lost.length + paused.length + Math.sign(slow.length) + troubles.length;
-  const known = dead.value && stuck.value && queues && kinds && own && others.value && incidents.known;
-  const error = dead.error ?? stuck.error ?? others.error ?? incidents.error;
+  const total = lists.flat().length + wrong.length + (stopped ? 1 : 0) + died.length + lost.length + paused.length + Math.sign(slow.length) + Math.sign(diedElsewhere.length) + troubles.length;
+  const known = dead.value && combined.value !== undefined && stuck.value && queues && kinds && own && others.value && incidents.known;
+  const error = dead.error ?? combined.error ?? stuck.error ?? others.error ?? incidents.error;
   return (
     <Card title="Needs attention" note={total || ''}>
       <ul class="attention">
@@ -88,10 +92,17 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
             bad
             label={`${count(group.jobs)} dead`}
             title={<><b>{group.kind}</b> failed: <code class="text">{failure(group.error).slice(0, ERROR) || 'No error reported'}</code></>}
-            more={`First seen ${ago(group.firstAt)}, last seen ${ago(group.lastAt)}`}
+            more={
+              <>
+                First seen {ago(group.firstAt)}, last seen {ago(group.lastAt)}
+                {affectsOthers(group) && <>, in <TenantList names={group.tenants?.map((one) => one.tenant) ?? []} total={number(group.tenantCount)} page="dead" query={{ group: group.id }} />. <LatestJob group={group} /></>}
+              </>
+            }
             notes={notesAt(deadTopics, at)}
           >
-            <To page="dead" query={{ group: group.id }} class="button">View {number(group.jobs) === 1 ? 'job' : 'jobs'}</To>
+            {number(group.tenantCount) > 1
+              ? <To page="dead" class="button">View tenants</To>
+              : <To page="dead" query={{ group: group.id, tenant: group.lastJobTenant ?? tenant.value }} class="button">View {number(group.jobs) === 1 ? 'job' : 'jobs'}</To>}
             {may('OPERATE') && <Act run={() => redriveGroup(group)}>Redrive</Act>}
           </Line>
         ))}
@@ -114,12 +125,17 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
             title={<>The {one.what} <b>{one.name}</b> is paused{one.note ? `: “${one.note}”` : ''}</>}
             more={<>{one.what === 'schedule' ? 'No jobs are being enqueued' : `${counted(one.available, 'job')} waiting`}<PausedBy target={one.what} name={one.name} /></>}
           >
-            {may('OPERATE') && <Act run={() => resume(one.what, one.name)}>Resume</Act>}
+            {may('OPERATE') && <Resume what={one.what} name={one.name} />}
           </Line>
         ))}
         {slow[0] && (
           <Line label="slow" title={<><b>{counted(slow.length, 'job')}</b>{slow.length === SLOW && ' or more'} running much longer than usual</>} more={`For example, a job of kind ${slow[0].kind} started ${ago(slow[0].startedAt)}`}>
             <To page="jobs" query={{ stuck: 'yes' }} class="button">View jobs</To>
+          </Line>
+        )}
+        {diedElsewhere[0] && (
+          <Line label="other tenants" title={<>Other tenants have dead jobs in <b>{counted(diedElsewhere.length, 'group')}</b></>} more={`The largest group is of kind ${diedElsewhere[0].kind}`}>
+            <To page="dead" query={{ scope: 'all' }} class="button">View groups</To>
           </Line>
         )}
         {troubles.slice(0, most).map((trouble) => (
