@@ -1,7 +1,7 @@
 // Groups of dead jobs that are combined across tenants, so that each failure is listed once.
 
 import type { JSX } from 'preact';
-import { readFresh, status } from './api';
+import { may, readFresh, status } from './api';
 import type { Dead } from './dead';
 import { count, counted, number, sum } from './format';
 import { leads } from './health';
@@ -41,6 +41,9 @@ export const findCombined = async (pattern = '*'): Promise<Dead | undefined> => 
 
 /** Whether a group has jobs outside the selected tenant. */
 export const affectsOthers = ({ tenantCount, lastJobTenant = tenant.value }: DeadGroup): boolean => number(tenantCount) > 1 || lastJobTenant !== tenant.value;
+
+/** A redrive by pattern requires a role in all tenants, which the right to read the cluster indicates. */
+export const mayRedrive = (group: DeadGroup): boolean => may('OPERATE') && (!affectsOthers(group) || may('READ_CLUSTER'));
 
 /** The tenants of a combined group, each with a link to the group in that tenant. */
 export const AffectedTenants = ({ group: { id, tenants = [], tenantCount } }: { group: DeadGroup }): JSX.Element => {

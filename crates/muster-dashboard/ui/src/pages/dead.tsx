@@ -2,7 +2,7 @@
 
 import { change, complain, discardGroup, redriveGroup } from '../actions';
 import { may, read, readFresh } from '../api';
-import { AffectedTenants, canCombine, findCombined, LatestJob, RedriveTenants } from '../combined';
+import { AffectedTenants, canCombine, findCombined, LatestJob, mayRedrive, RedriveTenants } from '../combined';
 import { findDead } from '../dead';
 import { ago, count, counted, failure, number, perTime } from '../format';
 import { useLive } from '../live';
@@ -129,7 +129,7 @@ export const DeadPage = () => {
                   { head: 'Last error', cell: (one) => <><code class="text">{failure(one.error).slice(0, ERROR) || 'No error reported'}</code>{combined && <small class="line"><LatestJob group={one} /></small>}</> },
                   { head: 'Last seen', cell: (one) => ago(one.lastAt), n: true, wide: true },
                   { head: 'First seen', cell: (one) => ago(one.firstAt), n: true, wide: true },
-                  { head: '', cell: (one) => (one.children ? <Act run={() => openParent(one)}>Latest parent</Act> : may('OPERATE') && <Act run={() => redriveGroup(one, pattern)}>Redrive</Act>), n: true },
+                  { head: '', cell: (one) => (one.children ? <Act run={() => openParent(one)}>Latest parent</Act> : mayRedrive(one) && <Act run={() => redriveGroup(one, pattern)}>Redrive</Act>), n: true },
                 ]}
               />
             ) : (

@@ -4,7 +4,7 @@ import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import { redriveGroup, resumeTenant } from '../actions';
 import { may, read, readFresh, status } from '../api';
-import { affectsOthers, findCombined, LatestJob, TenantList } from '../combined';
+import { affectsOthers, findCombined, LatestJob, mayRedrive, TenantList } from '../combined';
 import { Day, Figures } from '../day';
 import { findDead } from '../dead';
 import { elsewhere } from '../elsewhere';
@@ -103,7 +103,7 @@ const Attention = ({ queues, kinds, own }: { queues?: Queue[]; kinds?: Kind[]; o
             {number(group.tenantCount) > 1
               ? <To page="dead" class="button">View tenants</To>
               : <To page="dead" query={{ group: group.id, tenant: group.lastJobTenant ?? tenant.value }} class="button">View {number(group.jobs) === 1 ? 'job' : 'jobs'}</To>}
-            {may('OPERATE') && <Act run={() => redriveGroup(group)}>Redrive</Act>}
+            {mayRedrive(group) && <Act run={() => redriveGroup(group)}>Redrive</Act>}
           </Line>
         ))}
         {lost.slice(0, most).map((group, at) => (
