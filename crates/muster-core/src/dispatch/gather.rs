@@ -93,7 +93,7 @@ impl Core {
 
     /// Makes a session of the worker class start reserving `slots` slots for a multi-slot job of the tenant. Returns
     /// false if no session can.
-    pub(super) fn begin_gather(&mut self, class: ClassRef, tenant: TenantRef, slots: u32) -> bool {
+    pub(crate) fn begin_gather(&mut self, class: ClassRef, tenant: TenantRef, slots: u32) -> bool {
         let Some(session) = self.gatherer(class, slots) else {
             return false;
         };

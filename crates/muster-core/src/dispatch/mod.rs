@@ -101,7 +101,7 @@ impl Dispatch {
     /// Returns whether jobs are still waiting to be assigned to free workers, which happens when a log entry reaches
     /// its limit of leases.
     pub(crate) fn has_work(&self) -> bool {
-        !self.pending.is_empty() || self.gates.has_unserved_limiter()
+        !self.pending.is_empty() || self.has_unserved_limiter()
     }
 
     /// Returns the earliest time at which a limiter allows starts again, or at which an unused limiter can be removed.

@@ -213,6 +213,7 @@ mod tests {
                 level: LimitLevel::Key,
                 tenants: tenants.into(),
                 names: names.into(),
+                shared: false,
             },
             rate: None,
             concurrency,

@@ -580,6 +580,7 @@ impl Resolver {
                     replay: false,
                     include_older: false,
                     keep_steps: false,
+                    tenants: None,
                 };
                 self.request(DeadCommand::Redrive(Box::new(redrive)).into())
             }

@@ -138,6 +138,18 @@ impl Bench {
         assert_eq!(self.starts.len(), count, "the limit is not fully used");
         self.starts.clone()
     }
+
+    fn assert_ten_starts_per_weight(&self, weights: &[u32]) {
+        for (number, weight) in weights.iter().enumerate() {
+            let count = self.starts.iter().filter(|tenant| **tenant == number).count() as u32;
+            assert!(
+                count.abs_diff(10 * weight) <= 1 + weight,
+                "tenant {number} has {count} of {:?}",
+                self.starts
+            );
+        }
+        self.twin.core.check_invariants().unwrap();
+    }
 }
 
 fn config() -> Config {
@@ -157,16 +169,30 @@ proptest! {
         bench.enqueue(1, "mail", 200);
         bench.next_starts(head_start);
         (0..weights.len()).for_each(|number| bench.enqueue(number, "mail", 200));
-        let mut starts = Vec::new();
+        bench.starts.clear();
         for _ in 0..10 * weights.iter().sum::<u32>() {
             bench.enqueue(0, "other", unlimited);
-            starts.extend(bench.next_starts(1));
+            bench.step();
         }
-        for (number, weight) in weights.iter().enumerate() {
-            let count = starts.iter().filter(|tenant| **tenant == number).count() as u32;
-            prop_assert!(count.abs_diff(10 * weight) <= 1 + weight, "tenant {number} has {count} of {starts:?}");
+        bench.assert_ten_starts_per_weight(&weights);
+    }
+
+    /// A slot becomes free long after each token, and the workers' own order would never serve tenant 0.
+    #[test]
+    fn tenants_share_tokens_by_weight_while_the_workers_are_busy(weights in vec(1..5u32, 2..5)) {
+        let mut bench = Bench::new(&weights, Some(RateLimit { period: 10_000, ..RATE }), 0);
+        (0..weights.len()).for_each(|number| bench.enqueue(number, "mail", 100));
+        bench.enqueue(0, "other", 500);
+        bench.starts.clear();
+        for _ in 0..10 * weights.iter().sum::<u32>() {
+            for _ in 0..3 {
+                bench.now += 500;
+                bench.report(Vec::new());
+            }
+            let oldest = bench.running.pop_front();
+            bench.report(oldest.into_iter().collect());
         }
-        bench.twin.core.check_invariants().unwrap();
+        bench.assert_ten_starts_per_weight(&weights);
     }
 
     #[test]

@@ -127,6 +127,7 @@ impl World<'_> {
             replay,
             include_older: false,
             keep_steps: false,
+            tenants: None,
         }))
         .into()
     }
@@ -166,6 +167,7 @@ impl World<'_> {
             left: 0,
             waits: "".into(),
             skipped: Vec::new(),
+            tenant: None,
         }));
         let commands = rows.into_iter().map(|row| {
             let from = row.spec.id;

@@ -56,6 +56,7 @@ pub(super) async fn call(world: &World, action: &Action) -> Result<(), Status> {
                 ..v1::EndedJobs::default()
             };
             let start = v1::StartReplayRequest {
+                tenants: None,
                 jobs: Some(jobs),
                 rate: None,
                 limit: *limit,

@@ -193,8 +193,9 @@ impl Core {
                 gate.arrival = 0;
             }
             if gate.is_shared_limiter() && (1..=now).contains(&gate.sharing().order.timer) {
+                let has_waited = gate.throttled_until == 0;
                 let order = &mut gate.sharing_mut().order;
-                (order.timer, order.skips) = (0, true);
+                (order.timer, order.skips) = (0, has_waited);
             }
             if gate.shut_until <= now {
                 gate.clear_shut();

@@ -243,6 +243,7 @@ impl Scenario {
                 level: LimitLevel::Key,
                 tenants: NOISY.into(),
                 names: "*".into(),
+                shared: false,
             },
             rate: Some(RateLimit {
                 count: 1,

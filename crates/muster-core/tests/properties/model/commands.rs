@@ -330,6 +330,8 @@ impl Model {
             | Command::Sqs(_)
             | Command::SqsHandles(_)
             | Command::WriteRecord(_)
+            | Command::StoreRecords(_)
+            | Command::Pattern(_)
             | Command::Operate(_)
             | Command::Batch(_)
             | Command::Event(_)

@@ -248,6 +248,7 @@ fn rule(level: LimitLevel, names: &str, rate: Option<RateLimit>, concurrency: u3
             level,
             tenants: "t".into(),
             names: names.into(),
+            shared: false,
         },
         rate,
         concurrency,

@@ -56,6 +56,11 @@ impl Core {
                 sharing.queued() > 0 || (gate.shut_until, order.timer, order.skips) == (0, 0, false),
                 || format!("the shared limiter {:?} is waiting, but has no queue", gate.key),
             )?;
+            same(
+                "the jobs on a limiter's routes",
+                sharing.routes.values().sum(),
+                gate.waiting,
+            )?;
             holds(gate.lanes > 0 || order == SharedOrder::INITIAL, || {
                 format!("the shared limiter {:?} has an order, but no members", gate.key)
             })?;

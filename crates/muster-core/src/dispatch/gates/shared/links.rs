@@ -97,6 +97,16 @@ impl Core {
             if state == JobState::Running {
                 self.follow_member(member);
                 self.follow_limiter(limiter);
+            } else {
+                let (route, routes) = (
+                    self.dispatch.lanes[lane].route,
+                    &mut self.dispatch.gates[limiter].sharing_mut().routes,
+                );
+                let jobs = routes.entry(route).or_default();
+                *jobs = jobs.saturating_add_signed(change);
+                if *jobs == 0 {
+                    routes.remove(&route);
+                }
             }
         }
     }

@@ -17,7 +17,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::gate::GateKey;
-use crate::collections::refs::{GateRef, Position, TenantRef};
+use crate::collections::refs::{GateRef, Position, RouteRef, TenantRef};
 use crate::storage::row::SharedOrder;
 
 /// A shared limit that applies to the jobs of a lane.
@@ -47,6 +47,8 @@ pub(crate) struct Sharing {
     ranks: Option<[Rank; 2]>,
     /// The queued members of a limiter, in both orders.
     queue: [BTreeSet<Rank>; 2],
+    /// The number of available jobs under a limiter for each route that has any.
+    routes: BTreeMap<RouteRef, u64>,
 }
 
 impl Sharing {
@@ -56,6 +58,7 @@ impl Sharing {
             limiter: GateRef::FIRST,
             ranks: None,
             queue: [BTreeSet::new(), BTreeSet::new()],
+            routes: BTreeMap::new(),
         }
     }
 

@@ -2,12 +2,23 @@
 
 use crate::collections::refs::{ClassRef, GateRef, LaneRef, TenantRef};
 use crate::core::Core;
+use crate::dispatch::Dispatch;
 use crate::dispatch::gates::Gates;
-use crate::protocol::ids::Millis;
+use crate::dispatch::gates::gate::Gate;
+use crate::dispatch::route::Route;
+use crate::protocol::ids::{Millis, Timestamp};
 
 /// How long an open limiter waits for a free slot for its first tenant. Busy workers and polling workers rarely have one
 /// at the moment when the limiter opens, so without this wait their tenants would lose every turn.
 pub(super) const SLOT_WAIT: Millis = 250;
+
+impl Gate {
+    /// Returns until when a shared limiter waits for a free slot for its first tenant, if it does.
+    pub(crate) fn slot_wait_end(&self) -> Option<Timestamp> {
+        let timer = self.is_shared_limiter().then(|| self.sharing().order.timer);
+        timer.filter(|end| *end != 0)
+    }
+}
 
 impl Gates {
     /// Returns whether an open shared limiter with a queue has yet to be examined in this round of assignment.
@@ -16,17 +27,38 @@ impl Gates {
         !self.open.due.is_empty()
     }
 
-    /// Returns whether a shared limiter needs another round of assignment, and has no timer that would cause one.
-    pub(in crate::dispatch) fn has_unserved_limiter(&self) -> bool {
-        self.has_due_limiter() && (self.open.due.values()).any(|limiter| self[*limiter].sharing().order.timer == 0)
-    }
-
     /// Makes the limiters that are waiting for a free slot due again.
     #[inline]
     pub(in crate::dispatch) fn retry_stalled_limiters(&mut self) {
         if !self.open.stalled.is_empty() {
             self.open.due.append(&mut self.open.stalled);
         }
+    }
+}
+
+impl Dispatch {
+    /// Returns whether a shared limiter needs another round of assignment, and has no timer that would cause one.
+    pub(in crate::dispatch) fn has_unserved_limiter(&self) -> bool {
+        let gates = &self.gates;
+        let is_unserved = |limiter: &GateRef| {
+            let order = gates[*limiter].sharing().order;
+            order.timer == 0 && (!order.skips || self.has_free_slots_for(*limiter))
+        };
+        gates.has_due_limiter() && gates.open.due.values().any(is_unserved)
+    }
+
+    /// Returns the routes of the available jobs under a limiter.
+    fn waiting_routes(&self, limiter: GateRef) -> impl Iterator<Item = &Route> {
+        let routes = self.gates[limiter].sharing().routes.keys();
+        routes.map(|route| self.routes.get(*route))
+    }
+
+    /// Returns whether a worker may have room for any available job under a limiter.
+    fn has_free_slots_for(&self, limiter: GateRef) -> bool {
+        self.waiting_routes(limiter).any(|route| {
+            let has_room = |class: &ClassRef| self.classes[*class].most_free() >= u64::from(route.key.slots);
+            route.classes.iter().any(has_room)
+        })
     }
 }
 
@@ -74,7 +106,9 @@ impl Core {
             return None;
         }
         let Some(class) = self.class_with_free_slots(lane) else {
-            self.wait_for_slot(limiter, member);
+            if !self.gather_for(member, lane) {
+                self.wait_for_slot(limiter, member);
+            }
             return None;
         };
         // Tenants whose turn at these workers has come join the queue first, and may precede this one.
@@ -118,14 +152,39 @@ impl Core {
         })
     }
 
-    /// Lets a limiter wait for a free slot for its first member, or skips the member if the wait has already ended.
+    /// Returns a member to the workers if they have free slots, but too few for its job, and lets one of them gather
+    /// slots. Returns whether it did.
+    fn gather_for(&mut self, member: GateRef, lane: LaneRef) -> bool {
+        let (lane, classes) = (&self.dispatch.lanes[lane], &self.dispatch.classes);
+        let (tenant, slots) = (lane.tenant, lane.slots);
+        let has_too_few = |class: &ClassRef| {
+            let class = &classes[*class];
+            class.most_free() < u64::from(slots) && (class.most_free() > 0 || class.gather.is_some())
+        };
+        let mut candidates: Vec<_> = lane.classes.iter().copied().filter(has_too_few).collect();
+        if slots == 1 || candidates.is_empty() {
+            return false;
+        }
+        candidates.retain(|class| classes[*class].gather.is_none());
+        candidates.sort_by_key(|class| &classes[*class].what);
+        self.leave_queue(member);
+        for class in candidates {
+            if self.begin_gather(class, tenant, slots) {
+                break;
+            }
+        }
+        true
+    }
+
+    /// Lets a limiter wait for a free slot for its first member. After that wait, skips the member if another tenant
+    /// could use its turn, so that the queue stays intact while all workers are busy.
     fn wait_for_slot(&mut self, limiter: GateRef, member: GateRef) {
         let order = self.dispatch.gates[limiter].sharing().order;
-        if order.skips {
+        if order.skips && self.dispatch.has_free_slots_for(limiter) {
             self.leave_queue(member);
             return;
         }
-        if order.timer == 0 {
+        if order.timer == 0 && !order.skips {
             let end = self.meta.now.saturating_add(SLOT_WAIT);
             self.change_gate(limiter, |gate| gate.sharing_mut().order.timer = end);
         }
@@ -137,6 +196,10 @@ impl Core {
     pub(in crate::dispatch) fn is_slot_awaited(&self, class: ClassRef, slots: u32) -> bool {
         let open = &self.dispatch.gates.open;
         open.stalled.values().chain(open.due.values()).any(|limiter| {
+            if self.dispatch.gates[*limiter].sharing().order.skips {
+                let accepts = |route: &Route| route.key.slots <= slots && route.classes.contains(&class);
+                return self.dispatch.waiting_routes(*limiter).any(accepts);
+            }
             let turn = self.first_member(*limiter).and_then(|member| self.turn_of(member));
             let lane = turn.map(|(lane, _)| &self.dispatch.lanes[lane]);
             lane.is_some_and(|lane| lane.slots <= slots && lane.classes.contains(&class))

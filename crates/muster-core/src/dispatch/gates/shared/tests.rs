@@ -159,3 +159,28 @@ fn shared_rule_needs_feature_level_6() {
     let reply = bed.one(Command::SetLimit(Box::new(shared("*", None, 1))));
     assert!(matches!(reply, Reply::Refused(_)), "{reply:?}");
 }
+
+#[test]
+fn workers_gather_slots_for_the_first_tenant() {
+    let mut bed = Harness::new();
+    for tenant in ["c-1", "c-2"] {
+        bed.set_tenant(tenant, TenantSettings::default());
+    }
+    set(&mut bed, shared("*", None, 2));
+    bed.open(1, 4);
+    for id in 1..=4 {
+        bed.enqueue(limited(id, "c-1"));
+    }
+    let mut wide = limited(5, "c-2");
+    wide.options.slots = 4;
+    bed.enqueue(wide);
+    for (id, started) in [(1, vec![]), (2, vec![5])] {
+        let (job, lease, outcome) = (JobId(id), bed.row(id).lease.unwrap().id, succeeded());
+        bed.report(1, vec![AttemptReport { job, lease, outcome }], 4 + id as u64);
+        let mut all = bed.started();
+        bed.now += 1_000;
+        bed.one(Command::Tick);
+        all.extend(bed.started());
+        assert_eq!(all, started);
+    }
+}
