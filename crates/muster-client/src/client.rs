@@ -62,7 +62,7 @@ struct Shared {
     deadline: Duration,
     producers: Mutex<Producers>,
     interceptor: Option<Arc<dyn Interceptor>>,
-    /// Whether the cluster is known to support `on_failure` jobs.
+    /// Whether the cluster is known to support the job options of feature level 6.
     is_at_level_6: Arc<AtomicBool>,
 }
 

@@ -285,6 +285,7 @@ pub(crate) fn rule(
             level,
             tenants: tenants.into(),
             names: names.into(),
+            shared: false,
         },
         rate: rate.map(|(count, period, burst)| RateLimit { count, period, burst }),
         concurrency,
@@ -304,6 +305,7 @@ pub(crate) fn alert_rule(condition: AlertCondition) -> AlertRule {
         grouping: AlertGrouping::Kind,
         notify: Vec::new(),
         min_duration: 0,
+        tenants: "".into(),
     }
 }
 
@@ -400,6 +402,7 @@ pub(crate) fn throttled(key: &str, retry_after: Millis) -> AttemptOutcome {
         key: key.into(),
         retry_after,
         why: JobError::default(),
+        shared: false,
     }
 }
 

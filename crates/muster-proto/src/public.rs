@@ -18,6 +18,7 @@ pub enum Right {
     Audit = 13,
     Automate = 14,
     ReadPayloads = 15,
+    CreateTenants = 16,
 }
 impl Right {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -42,6 +43,7 @@ impl Right {
             Self::Audit => "RIGHT_AUDIT",
             Self::Automate => "RIGHT_AUTOMATE",
             Self::ReadPayloads => "RIGHT_READ_PAYLOADS",
+            Self::CreateTenants => "RIGHT_CREATE_TENANTS",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -63,6 +65,7 @@ impl Right {
             "RIGHT_AUDIT" => Some(Self::Audit),
             "RIGHT_AUTOMATE" => Some(Self::Automate),
             "RIGHT_READ_PAYLOADS" => Some(Self::ReadPayloads),
+            "RIGHT_CREATE_TENANTS" => Some(Self::CreateTenants),
             _ => None,
         }
     }
@@ -389,6 +392,8 @@ pub struct Limit {
     pub note: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "8")]
     pub r#use: ::core::option::Option<LimitUse>,
+    #[prost(bool, tag = "9")]
+    pub shared: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LimitUse {
@@ -419,6 +424,8 @@ pub struct DeleteLimitRequest {
     pub tenants: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub names: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub shared: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteLimitResponse {}
@@ -431,6 +438,8 @@ pub struct ListLimitsRequest {
 pub struct ListLimitsResponse {
     #[prost(message, repeated, tag = "1")]
     pub limits: ::prost::alloc::vec::Vec<Limit>,
+    #[prost(message, repeated, tag = "2")]
+    pub shared_limits: ::prost::alloc::vec::Vec<Limit>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExplainLimitRequest {
@@ -459,6 +468,8 @@ pub struct ExplainLimitResponse {
     pub waiters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "9")]
     pub too_costly: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "10")]
+    pub shared: ::prost::alloc::vec::Vec<ExplainLimitResponse>,
 }
 /// Nested message and enum types in `ExplainLimitResponse`.
 pub mod explain_limit_response {
@@ -903,6 +914,8 @@ pub struct JobSpec {
     pub unique: ::core::option::Option<Unique>,
     #[prost(message, optional, boxed, tag = "27")]
     pub on_failure: ::core::option::Option<::prost::alloc::boxed::Box<JobSpec>>,
+    #[prost(bool, optional, tag = "28")]
+    pub fail_on_timeout: ::core::option::Option<bool>,
     #[prost(string, repeated, tag = "65")]
     pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "60")]
@@ -1185,6 +1198,8 @@ pub struct Job {
     pub on_failure: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "158")]
     pub on_failure_job: ::core::option::Option<JobSpec>,
+    #[prost(bool, tag = "159")]
+    pub fail_on_timeout: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Progress {
@@ -1903,6 +1918,8 @@ pub struct CancelJobsResponse {
     pub states: ::prost::alloc::vec::Vec<i32>,
     #[prost(string, tag = "4")]
     pub next_page_token: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "5")]
+    pub started_at: ::core::option::Option<::prost_types::Timestamp>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetCancelGraceRequest {
@@ -3187,6 +3204,17 @@ pub struct WriteRecordRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteRecordResponse {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoreRecordsRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<JobSpec>,
+    #[prost(message, optional, tag = "2")]
+    pub min_retention: ::core::option::Option<::prost_types::Duration>,
+    #[prost(bool, tag = "3")]
+    pub outlive_correlated: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoreRecordsResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadRecordsRequest {
     #[prost(string, tag = "1")]
@@ -3431,6 +3459,30 @@ pub mod history_service_client {
                 .insert(GrpcMethod::new("muster.v1.HistoryService", "ReadRecords"));
             self.inner.unary(req, path, codec).await
         }
+        pub async fn store_records(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StoreRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StoreRecordsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.HistoryService/StoreRecords",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("muster.v1.HistoryService", "StoreRecords"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3588,6 +3640,8 @@ pub struct JobDefaults {
     pub deadline: ::core::option::Option<::prost_types::Duration>,
     #[prost(bool, tag = "15")]
     pub retain_steps: bool,
+    #[prost(bool, optional, tag = "16")]
+    pub fail_on_timeout: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetQueueRequest {
@@ -5623,6 +5677,8 @@ pub struct AlertRule {
     pub notify: ::prost::alloc::vec::Vec<AlertDestination>,
     #[prost(message, optional, tag = "15")]
     pub min_duration: ::core::option::Option<::prost_types::Duration>,
+    #[prost(string, optional, tag = "16")]
+    pub tenants: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(oneof = "alert_rule::Condition", tags = "2, 3, 4, 5, 6, 7, 13, 14")]
     pub condition: ::core::option::Option<alert_rule::Condition>,
 }
@@ -6641,7 +6697,7 @@ pub mod batch_service_client {
         }
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeadGroup {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
@@ -6661,11 +6717,26 @@ pub struct DeadGroup {
     pub common_message: ::prost::alloc::string::String,
     #[prost(bool, tag = "9")]
     pub children: bool,
+    #[prost(message, repeated, tag = "10")]
+    pub tenants: ::prost::alloc::vec::Vec<TenantJobs>,
+    #[prost(uint64, tag = "11")]
+    pub tenant_count: u64,
+    #[prost(string, tag = "12")]
+    pub last_job_tenant: ::prost::alloc::string::String,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TenantJobs {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub jobs: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListDeadGroupsRequest {
     #[prost(enumeration = "Consistency", tag = "1")]
     pub consistency: i32,
+    #[prost(string, optional, tag = "2")]
+    pub tenants: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListDeadGroupsResponse {
@@ -6694,6 +6765,8 @@ pub struct StartRedriveRequest {
     pub merge_json: ::prost::alloc::string::String,
     #[prost(bool, tag = "6")]
     pub keep_steps: bool,
+    #[prost(string, optional, tag = "7")]
+    pub tenants: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartRedriveResponse {
@@ -6726,6 +6799,12 @@ pub struct Redrive {
     pub skipped: ::prost::alloc::vec::Vec<SkippedJobs>,
     #[prost(bool, tag = "12")]
     pub replay: bool,
+    #[prost(string, tag = "13")]
+    pub tenants: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "14")]
+    pub remaining_tenants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "15")]
+    pub remaining_tenant_count: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SkippedJobs {
@@ -7191,6 +7270,13 @@ pub mod event_service_client {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Provisioning {
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub template: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Grant {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
@@ -7211,6 +7297,8 @@ pub struct Key {
     pub expires_at: ::core::option::Option<::prost_types::Timestamp>,
     #[prost(message, optional, tag = "6")]
     pub used_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "7")]
+    pub provisioning: ::core::option::Option<Provisioning>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateKeyRequest {
@@ -7220,6 +7308,8 @@ pub struct CreateKeyRequest {
     pub grants: ::prost::alloc::vec::Vec<Grant>,
     #[prost(message, optional, tag = "3")]
     pub ttl: ::core::option::Option<::prost_types::Duration>,
+    #[prost(message, optional, tag = "4")]
+    pub provisioning: ::core::option::Option<Provisioning>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateKeyResponse {
@@ -7285,6 +7375,7 @@ pub enum Role {
     ClusterAdmin = 6,
     Auditor = 7,
     Application = 8,
+    Provisioner = 9,
 }
 impl Role {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -7302,6 +7393,7 @@ impl Role {
             Self::ClusterAdmin => "ROLE_CLUSTER_ADMIN",
             Self::Auditor => "ROLE_AUDITOR",
             Self::Application => "ROLE_APPLICATION",
+            Self::Provisioner => "ROLE_PROVISIONER",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -7316,6 +7408,7 @@ impl Role {
             "ROLE_CLUSTER_ADMIN" => Some(Self::ClusterAdmin),
             "ROLE_AUDITOR" => Some(Self::Auditor),
             "ROLE_APPLICATION" => Some(Self::Application),
+            "ROLE_PROVISIONER" => Some(Self::Provisioner),
             _ => None,
         }
     }
@@ -7978,6 +8071,265 @@ pub mod monitoring_service_client {
         }
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PatternTarget {
+    #[prost(enumeration = "LimitLevel", tag = "1")]
+    pub level: i32,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub tenants: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseByPatternRequest {
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<PatternTarget>,
+    #[prost(string, tag = "2")]
+    pub note: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseByPatternResponse {
+    #[prost(uint64, tag = "1")]
+    pub tenant_count: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeByPatternRequest {
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<PatternTarget>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeByPatternResponse {
+    #[prost(uint64, tag = "1")]
+    pub tenant_count: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetDefaultsByPatternRequest {
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<PatternTarget>,
+    #[prost(message, optional, tag = "2")]
+    pub set: ::core::option::Option<JobDefaults>,
+    #[prost(string, repeated, tag = "3")]
+    pub clear: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetDefaultsByPatternResponse {
+    #[prost(message, optional, tag = "1")]
+    pub defaults: ::core::option::Option<JobDefaults>,
+    #[prost(uint64, tag = "2")]
+    pub tenant_count: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListPatternSettingsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListPatternSettingsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub settings: ::prost::alloc::vec::Vec<PatternSettings>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PatternSettings {
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<PatternTarget>,
+    #[prost(message, optional, tag = "2")]
+    pub paused_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(string, tag = "3")]
+    pub paused_by: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub note: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "5")]
+    pub defaults: ::core::option::Option<JobDefaults>,
+}
+/// Generated client implementations.
+pub mod tenant_pattern_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct TenantPatternServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> TenantPatternServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> TenantPatternServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            TenantPatternServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        pub async fn pause_by_pattern(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PauseByPatternRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PauseByPatternResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.TenantPatternService/PauseByPattern",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("muster.v1.TenantPatternService", "PauseByPattern"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn resume_by_pattern(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResumeByPatternRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeByPatternResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.TenantPatternService/ResumeByPattern",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("muster.v1.TenantPatternService", "ResumeByPattern"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn set_defaults_by_pattern(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetDefaultsByPatternRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetDefaultsByPatternResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.TenantPatternService/SetDefaultsByPattern",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "muster.v1.TenantPatternService",
+                        "SetDefaultsByPattern",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn list_pattern_settings(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListPatternSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPatternSettingsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/muster.v1.TenantPatternService/ListPatternSettings",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "muster.v1.TenantPatternService",
+                        "ListPatternSettings",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CopyJobRequest {
     #[prost(string, tag = "1")]
@@ -8029,6 +8381,8 @@ pub struct StartReplayRequest {
     pub limit: u64,
     #[prost(bool, tag = "4")]
     pub include_older: bool,
+    #[prost(string, optional, tag = "5")]
+    pub tenants: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartReplayResponse {

@@ -73,7 +73,7 @@ fn limit(bytes: &[u8]) {
         }
     }
     if let Ok(request) = v1::DeleteLimitRequest::decode(bytes) {
-        match validate::selector(request.level, &request.tenants, &request.names, &tenant) {
+        match validate::selector(request.level, &request.tenants, &request.names, &tenant, request.shared) {
             Ok(selector) => assert_in_range(Command::DeleteLimit(selector)),
             Err(violation) => assert_names_field(&violation),
         }
@@ -204,6 +204,7 @@ mod tests {
             ..v1::Limit::default()
         };
         let delete = v1::DeleteLimitRequest {
+            shared: false,
             level: limit.level,
             tenants: "*".to_owned(),
             names: limit.names.clone(),

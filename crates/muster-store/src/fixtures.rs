@@ -20,6 +20,7 @@ use crate::samples;
 use crate::samples::functions;
 use crate::samples::leases;
 use crate::samples::operations;
+use crate::samples::patterns;
 use crate::samples::sqs;
 use crate::samples::steps;
 use crate::samples::suspects;
@@ -93,6 +94,7 @@ fn fixtures_decode_and_encode_unchanged() {
         .chain(operations::rows())
         .chain(steps::rows())
         .chain(sqs::rows())
+        .chain(patterns::rows())
     {
         check(&format!("{name}-2"), &row, &encode_row(&row).unwrap(), |bytes| {
             decode_row(bytes).unwrap()
@@ -238,6 +240,14 @@ fn sqs_encoding_is_stable() {
 }
 
 #[test]
+fn tenant_pattern_encoding_is_stable() {
+    let batch = patterns::batch();
+    check("batch-patterns-2", &batch, &encode_batch(&batch).unwrap(), |bytes| {
+        decode_batch(bytes).unwrap()
+    });
+}
+
+#[test]
 fn rollout_fallback_encoding_is_stable() {
     let (row, batch) = operations::rollout_with_fallback();
     check("row-rollout-fallback-2", &row, &encode_row(&row).unwrap(), |bytes| {
@@ -346,6 +356,8 @@ fn samples_cover_every_command_and_reply() {
         Command::Sqs(_) => 47,
         Command::SqsHandles(_) => 48,
         Command::WriteRecord(_) => 49,
+        Command::Pattern(_) => 50,
+        Command::StoreRecords(_) => 51,
     };
     let reply = |reply: &Reply| match reply {
         Reply::Done => 0,
@@ -387,10 +399,11 @@ fn samples_cover_every_command_and_reply() {
         steps::batch().commands,
         sqs::batch().commands,
         operations::records().0.commands,
+        patterns::batch().commands,
     ]
     .concat();
     let commands: BTreeSet<_> = commands.iter().map(command).collect();
-    assert!(complete(commands.clone()) && commands.len() == 50, "{commands:?}");
+    assert!(complete(commands.clone()) && commands.len() == 52, "{commands:?}");
     let replies: BTreeSet<_> = [
         samples::replies(),
         leases::replies(),

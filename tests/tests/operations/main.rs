@@ -11,6 +11,7 @@ mod retry_offers;
 mod rollouts;
 mod scaling;
 mod statistics;
+mod tenants;
 mod watch;
 
 use std::time::{Duration, UNIX_EPOCH};

@@ -157,3 +157,51 @@ async fn full_quota_admits_records_and_suspension_rejects_them() {
     run("tenant suspend default").await;
     node.rejects(WRITE, command("b"), "suspended").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stored_records_are_stored_once_and_can_outlive_the_retention() {
+    const STORE: &str = "HistoryService/StoreRecords";
+    let (server, node) = start().await;
+    let retention = json!([{ "time": "60s" }, { "kind": "task", "time": "7200s" }]);
+    node.call(
+        "HistoryService/SetHistory",
+        json!({ "retention": { "rules": retention } }),
+    )
+    .await;
+    node.enqueue([json!({ "kind": "task", "metadata": { "correlation_id": "task" } })])
+        .await;
+    node.run("task", None).await;
+    let record = |id: u8, correlation: &str| {
+        let id = format!("01900000-0000-7000-8000-00000000000{id}");
+        json!([{ "id": id, "kind": "state", "metadata": { "correlation_id": correlation } }])
+    };
+    for request in [
+        json!({ "records": record(1, "plain") }),
+        json!({ "records": record(1, "plain") }),
+        json!({ "records": record(2, "revoked"), "minRetention": "3600s" }),
+        json!({ "records": record(3, "task"), "outliveCorrelated": true }),
+    ] {
+        node.call(STORE, request).await;
+    }
+    let stored = node.call(LIST, json!({ "kind": "state" })).await["jobs"][0]["id"].take();
+    let replayed = node.call("ReplayService/ReplayJobs", json!({ "ids": [stored] })).await;
+    assert!(replayed.to_string().contains("a stored record"), "{replayed}");
+    node.call("ReplayService/StartReplay", json!({ "jobs": { "kind": "state" } }))
+        .await;
+    eventually("the bulk replay has skipped the records", TIMEOUT, async || {
+        let replay = node.call("DeadJobService/ListRedrives", json!({})).await["redrives"][0].take();
+        (number(&replay["notRevived"]) == 3).then_some(())
+    })
+    .await;
+    for (minutes, expected) in [(0, 3), (30, 2), (60, 1), (60, 0)] {
+        advance(&server, minutes * MINUTE).await;
+        eventually("only the expired records are deleted", TIMEOUT, async || {
+            let jobs = list(&node.call(LIST, json!({ "kind": "state" })).await["jobs"]);
+            (jobs.len() == expected).then_some(())
+        })
+        .await;
+    }
+    let with_payload = json!({ "records": [{ "kind": "state", "payload": { "json": 1 } }], "minRetention": "1s" });
+    node.rejects(STORE, with_payload, "records[0].payload").await;
+    node.rejects(STORE, json!({}), "records").await;
+}

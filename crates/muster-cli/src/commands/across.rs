@@ -43,7 +43,7 @@ impl<T> Across<T> {
             return Ok(());
         };
         let remaining = remaining_text(&self.remaining, self.remaining.len() as u64);
-        Err(Failure::new(action, error).with_hint(format!("{remaining}; it is safe to run the command again")))
+        Err(Failure::new(action, error).with_hint(remaining))
     }
 }
 

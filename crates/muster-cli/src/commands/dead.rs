@@ -229,7 +229,9 @@ pub(super) async fn start(
 /// Describes the tenants that a redrive by pattern has not finished, if there are any.
 pub(super) fn remaining_tenants(redrive: &RedriveInfo) -> Option<String> {
     let count = redrive.remaining_tenant_count;
-    (count > 0).then(|| across::remaining_text(&redrive.remaining_tenants, count))
+    // A redrive that ends by itself with tenants left has reached its limit.
+    (count > 0 && (redrive.stopped || redrive.ended_at.is_none()))
+        .then(|| across::remaining_text(&redrive.remaining_tenants, count))
 }
 
 /// Warns if a completed redrive has visited fewer jobs than were counted before it started.

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use clap::{Args, Subcommand};
-use muster_client::{Limit, LimitLevel, LimitSelector, LimiterInfo, RateLimit};
+use muster_client::{Limit, LimitLevel, LimitSelector, LimiterInfo, LimiterState, RateLimit};
 use muster_server::ranges;
 use serde_json::{Value, json};
 
@@ -68,12 +68,18 @@ pub struct What {
 }
 
 impl What {
-    fn selector(self) -> LimitSelector {
-        LimitSelector {
+    fn selector(self) -> Result<LimitSelector, Failure> {
+        if self.shared && self.tenants.as_deref() == Some("") {
+            return Err(Failure::usage(
+                "change the shared limit",
+                "--tenants is empty; use '*' for all tenants",
+            ));
+        }
+        Ok(LimitSelector {
             level: self.level,
             tenants: self.tenants.unwrap_or_default(),
             names: self.names.unwrap_or_default(),
-        }
+        })
     }
 }
 
@@ -142,7 +148,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             Ok(())
         }
         Verb::Delete { what } => {
-            let (is_shared, selector) = (what.shared, what.selector());
+            let (is_shared, selector) = (what.shared, what.selector()?);
             let (noun, deleted) = if is_shared {
                 ("shared limit", run.client.delete_shared_limit(&selector).await)
             } else {
@@ -181,14 +187,8 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 }
 
 async fn set(run: &Run, what: What, given: Limits) -> Result<(), Failure> {
-    if what.shared && what.tenants.as_deref() == Some("") {
-        return Err(Failure::usage(
-            "set the shared limit",
-            "--tenants is empty; use '*' for all tenants",
-        ));
-    }
     let is_shared = what.shared;
-    let mut limit = Limit::new(what.selector());
+    let mut limit = Limit::new(what.selector()?);
     limit.rate = given.rate.map(|rate| RateLimit {
         burst: given.burst.unwrap_or(0),
         ..rate
@@ -254,7 +254,9 @@ async fn set_shared(run: &Run, limit: &Limit) -> muster_client::Result<()> {
 
 fn show(run: &Run, level: LimitLevel, name: &str, explained: &LimiterInfo, shared: &[LimiterInfo]) {
     let (what, now) = (named(level, name), SystemTime::now());
-    let mut pages = vec![limits::page(&what, explained, now)];
+    // An unused limiter of the tenant would claim that the next job can start.
+    let is_relevant = shared.is_empty() || !explained.rules.is_empty() || explained.state != LimiterState::Open;
+    let mut pages = Vec::from_iter(is_relevant.then(|| limits::page(&what, explained, now)));
     pages.extend(
         shared
             .iter()

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use muster_client::{LimitLevel, LimitSelector, PatternSettings};
+use muster_client::{Code, LimitLevel, LimitSelector, PatternSettings};
 use serde_json::{Value, json};
 
 use crate::commands::{Run, across};
@@ -30,8 +30,12 @@ pub(super) async fn pause(run: &Run, level: LimitLevel, name: &str, tenants: &st
 pub(super) async fn resume(run: &Run, level: LimitLevel, name: &str, tenants: &str) -> Result<(), Failure> {
     let target = LimitSelector::new(level, name).of_tenants(tenants);
     let count = run.client.resume_by_pattern(&target).await.map_err(|error| {
-        Failure::new(format!("resume {level} {name:?}"), error)
-            .with_hint("`muster tenant patterns` lists the pauses by pattern")
+        let is_absent = error.code() == Some(Code::NotFound);
+        let failure = Failure::new(format!("resume {level} {name:?}"), error);
+        if is_absent {
+            return failure.with_hint("`muster tenant patterns` lists the pauses by pattern");
+        }
+        failure
     })?;
     run.output.text(
         json!({ "name": name, "paused": false, "tenants": tenants, "tenant_count": count }),

@@ -34,14 +34,13 @@ const SYNONYMS: [(&str, &str); 9] = [
 
 /// The keys that reject `false`. It would suggest that the setting is off, although a built-in, kind or queue default
 /// applies when the key is absent.
-const KEYS_WITH_DEFAULTS: [&str; 14] = [
+const KEYS_WITH_DEFAULTS: [&str; 13] = [
     "attempt_timeout",
     "backoff",
     "catch_up",
     "cost",
     "deadline",
     "expires_in",
-    "fail_on_timeout",
     "heartbeat_timeout",
     "max_attempts",
     "max_crashes",
@@ -115,14 +114,15 @@ impl Source<'_> {
     /// starts with the key.
     fn words(self, arg: &Arg, value: &Value) -> Result<Vec<String>, String> {
         let option = arg.get_long().map(|long| format!("--{long}"));
-        let takes_pairs = arg.get_value_names().is_some_and(|names| names[0] == "KEY=VALUE");
+        let takes = |name: &str| arg.get_value_names().is_some_and(|names| names[0] == name);
         let values = match (arg.get_action(), value) {
             (ArgAction::SetTrue, Value::Boolean(set)) => return Ok(option.filter(|_| *set).into_iter().collect()),
             (ArgAction::SetTrue, _) => return Err("must be true or false".to_owned()),
             _ if key_of(arg).ends_with("payload") => vec![self.payload(value)?],
+            (_, Value::Boolean(set)) if takes("BOOL") => vec![set.to_string()],
             (_, Value::Boolean(false)) if false_means_absent(arg) => Vec::new(),
             (ArgAction::Append, Value::Array(items)) => items.iter().map(scalar).collect::<Result<_, _>>()?,
-            (ArgAction::Append, Value::Table(pairs)) if takes_pairs => {
+            (ArgAction::Append, Value::Table(pairs)) if takes("KEY=VALUE") => {
                 let pair = |(key, value): (&String, &Value)| format!("{key}={}", text(value));
                 pairs.iter().map(pair).collect()
             }

@@ -1,6 +1,6 @@
 //! Cancelling jobs and configuring cancellation grace periods.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use muster_proto::v1;
 use muster_proto::v1::job_service_client::JobServiceClient;
@@ -63,6 +63,9 @@ pub struct Cancelled {
     /// State of each requested job after the call, in request order. `None` if the tenant has no such job or the job
     /// finished long ago.
     pub states: Vec<Option<JobState>>,
+    /// The cluster's time when a cancellation by filter started. `None` before release 0.5.
+    #[serde(skip)]
+    pub started_at: Option<SystemTime>,
 }
 
 /// The time that running jobs in a queue or of a kind have to stop after they are cancelled.
@@ -174,6 +177,9 @@ impl Client {
         let response = self.call(rpc!(JobServiceClient::cancel_jobs), message).await?;
         all.cancelled += u64::from(response.cancelled);
         all.running += u64::from(response.running);
+        all.started_at = all
+            .started_at
+            .or(response.started_at.and_then(|time| time.try_into().ok()));
         let state = |state: i32| (state != 0).then(|| JobState::from_proto(state));
         all.states.extend(response.states.into_iter().map(state));
         Ok(response.next_page_token)

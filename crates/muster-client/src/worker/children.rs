@@ -130,7 +130,7 @@ impl Context {
         result
     }
 
-    /// Fails if the job has an `on_failure` job that the cluster would ignore.
+    /// Fails if the job has an option that the cluster would ignore.
     pub(super) fn check_options(&self, job: &v1::JobSpec) -> Result<()> {
         match level_6_option([job]) {
             Some(field) if !self.has_level_6() => Err(unsupported_option(field)),

@@ -41,9 +41,9 @@ impl Core {
             for affected in std::mem::take(&mut self.entry.affected) {
                 let tenant = self.tenant_name(affected).cloned().unwrap_or_default();
                 let call = AuditedCall { tenant, ..call.clone() };
-                self.record(call, Some(affected), outcome.clone(), 1, fingerprint);
+                self.record(call, Some(affected), outcome.clone(), 1, None);
             }
-            self.record(call, tenant, outcome, 1, fingerprint);
+            self.record(call, tenant, outcome, 1, Some(fingerprint));
         }
         reply
     }
@@ -67,7 +67,7 @@ impl Core {
                         "" => AuditOutcome::Done,
                         _ => AuditOutcome::Failed(failed),
                     };
-                    self.record(call, tenant, outcome, count, fingerprint);
+                    self.record(call, tenant, outcome, count, Some(fingerprint));
                 }
             }
             AuditCommand::Set(set) => self.set_audit(&set)?,
@@ -97,7 +97,7 @@ impl Core {
             account: None,
         };
         let fingerprint = digest(&call);
-        self.record(call, None, AuditOutcome::Done, 1, fingerprint);
+        self.record(call, None, AuditOutcome::Done, 1, Some(fingerprint));
     }
 
     /// Records in the audit log that a rollout's new build was rolled back because of its failure rate.
@@ -125,7 +125,7 @@ impl Core {
             account: None,
         };
         let fingerprint = digest(&call);
-        self.record(call, None, AuditOutcome::Done, 1, fingerprint);
+        self.record(call, None, AuditOutcome::Done, 1, Some(fingerprint));
     }
 
     fn set_audit(&mut self, set: &SetAudit) -> Result<(), Refusal> {
@@ -147,7 +147,7 @@ impl Core {
         tenant: Option<TenantId>,
         outcome: AuditOutcome,
         count: u32,
-        fingerprint: u64,
+        fingerprint: Option<u64>,
     ) {
         let is_exportable = self.has(Feature::ExportableAudit);
         let mut record = AuditRecord {

@@ -194,7 +194,7 @@ impl AuditRow {
         self.recent.contains(&command)
     }
 
-    pub(super) fn add(&mut self, record: &AuditRecord, command: u64) {
+    pub(super) fn add(&mut self, record: &AuditRecord, command: Option<u64>) {
         let (now, part_bytes_max, span) = (record.at, self.bytes_max() / PARTS, self.keep() / PARTS);
         let is_full = |part: &AuditPart| part.bytes >= part_bytes_max || part.since.saturating_add(span) <= now;
         if self.parts.last().is_none_or(is_full) {
@@ -211,6 +211,7 @@ impl AuditRow {
             part.bytes += record.bytes();
         }
         (self.last, self.hash) = (record.number, record.hash);
+        let Some(command) = command else { return };
         let slot = (record.number % RECENT_COMMANDS as u64) as usize;
         if slot >= self.recent.len() {
             self.recent.resize(slot + 1, 0);

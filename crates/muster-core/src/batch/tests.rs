@@ -396,6 +396,7 @@ fn retry_skips_cancelled_batches_and_cancel_stops_inner_retries() {
             replay: false,
             include_older: false,
             keep_steps: false,
+            tenants: None,
         };
         bed.one(DeadCommand::Redrive(Box::new(retry)).into());
         let redrive = Command::Redrive {

@@ -125,7 +125,11 @@ impl Core {
         }
         for row in self.redrives() {
             let id = row.what.id;
-            holds(self.tenant_name(row.tenant) == Some(&row.what.tenant), || {
+            let owner = match row.what.tenants {
+                Some(_) => Some(crate::stats::ALL_TENANTS),
+                None => self.tenant_id(&row.what.tenant),
+            };
+            holds(owner == Some(row.tenant), || {
                 format!("redrive {id:016x} belongs to another tenant")
             })?;
             holds(row.ended_at != 0 || !row.stopped, || {

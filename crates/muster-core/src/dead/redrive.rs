@@ -253,6 +253,7 @@ mod tests {
             replay: false,
             include_older: false,
             keep_steps: false,
+            tenants: None,
         };
         bed.one(DeadCommand::Redrive(Box::new(redrive)).into())
     }
@@ -303,6 +304,7 @@ mod tests {
             left: 1,
             skipped: Vec::new(),
             waits: "".into(),
+            tenant: None,
         };
         let next = |advance: &RedriveStep| DeadCommand::Advance(Box::new(advance.clone())).into();
         assert_eq!(bed.one(next(&advance)), Reply::Done);

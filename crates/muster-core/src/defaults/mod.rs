@@ -51,7 +51,10 @@ impl Core {
         if self.patterns.len() == 0 {
             return own.map(Cow::Borrowed);
         }
-        let rows = self.patterns_of(level, TenantRef::of(tenant), name);
+        let mut rows = self.patterns_of(level, TenantRef::of(tenant), name).peekable();
+        if rows.peek().is_none() {
+            return own.map(Cow::Borrowed);
+        }
         let weakest_first = rows.map(|row| &row.defaults).chain(own).cloned();
         weakest_first
             .reduce(|weaker, stronger| stronger.or(weaker))

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::apply::out_of_range;
 use crate::core::Core;
 use crate::jobs::job::{JobRow, JobSpec, JobState, Origin};
 use crate::level::Feature;
@@ -23,7 +24,7 @@ pub fn record_channel(tenant: TenantId, kind: &str) -> JobId {
 }
 
 /// Writes records to the history as jobs that have succeeded. Proposed by the API for a client. A record whose id is
-/// known is skipped. Rejected while the tenant is suspended.
+/// known is skipped. Rejected while the tenant is suspended, and at the first record that exceeds its enqueue rate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreRecords {
     /// The records, which all belong to one tenant. Their ids come from [`JobId::of_record`].
@@ -41,6 +42,16 @@ impl JobId {
     }
 }
 
+impl JobSpec {
+    /// Fails for a stored record, which no worker expects.
+    pub fn check_runnable(&self) -> Result<(), Refusal> {
+        if self.options.max_attempts == 0 {
+            return Err(out_of_range("job", "a stored record", "a job that can run"));
+        }
+        Ok(())
+    }
+}
+
 impl Core {
     #[cold]
     #[allow(
@@ -49,12 +60,15 @@ impl Core {
     )]
     pub(crate) fn store_records(&mut self, command: Box<StoreRecords>) -> Result<Reply, Refusal> {
         self.needs(Feature::Records)?;
-        for spec in command.records {
+        for mut spec in command.records {
             let tenant = self.tenant_number(&spec.tenant)?;
             self.check_not_suspended(tenant)?;
             if self.known(spec.id).is_some() {
                 continue;
             }
+            self.check_enqueue_rate(tenant)?;
+            self.take_enqueue_token(tenant);
+            spec.options.max_attempts = 0;
             let (id, fingerprint) = (spec.id, spec.fingerprint());
             let leaves_at = match self.leaves_at(tenant, &spec, JobState::Succeeded) {
                 time if time == 0 || command.retain_until == Timestamp::MAX => 0,

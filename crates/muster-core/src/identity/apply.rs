@@ -184,6 +184,7 @@ mod tests {
             name: "ci".into(),
             grants: tenants.iter().map(grant).collect(),
             expires_at: 0,
+            provisioning: None,
         };
         Command::Identity(Box::new(command))
     }

@@ -460,6 +460,7 @@ mod tests {
                 name: "ci".into(),
                 grants: tenants.iter().map(grant).collect(),
                 expires_at: 0,
+                provisioning: None,
             };
             assert_eq!(bed.one(Command::Identity(Box::new(create))), Reply::Done);
         }

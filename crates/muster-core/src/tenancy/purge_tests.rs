@@ -169,6 +169,7 @@ fn add_automation(bed: &mut Harness) {
         replay: false,
         include_older: false,
         keep_steps: false,
+        tenants: None,
     };
     accept(bed, DeadCommand::Redrive(Box::new(redrive)));
 }
@@ -239,6 +240,7 @@ fn add_settings(bed: &mut Harness) {
         name: "ci".into(),
         grants,
         expires_at: 0,
+        provisioning: None,
     };
     accept(bed, Command::Identity(Box::new(key)));
     let action = AlertAction::Set(AlertRule {
@@ -343,6 +345,11 @@ fn populated(level: u32) -> Harness {
     let mut bed = Harness::at_level(level);
     bed.set_tenant(SHOP, TenantSettings::default());
     add_settings(&mut bed);
+    if Feature::SharedLimits.is_active_at(level) {
+        let mut shared = rule(LimitLevel::Kind, "*", "mail", Some((100, 3_600_000, 100)), 0);
+        shared.selector.shared = true;
+        accept(&mut bed, Command::SetLimit(Box::new(shared)));
+    }
     add_jobs(&mut bed);
     add_workflow(&mut bed);
     add_automation(&mut bed);

@@ -246,6 +246,7 @@ mod tests {
                     key: key.into(),
                     retry_after: 7_000,
                     why,
+                    shared: false,
                 },
                 None => AttemptOutcome::Snoozed { delay: 7_000, why },
             };

@@ -32,10 +32,15 @@ pub fn as_tenant<T>(tenant: &str, key: &str, message: T) -> Request<T> {
 }
 
 pub async fn create_key(cluster: &Cluster, by: &str, name: &str, grants: Vec<v1::Grant>) -> Result<String, Status> {
+    let is_provisioner = grants.iter().any(|grant| grant.role() == v1::Role::Provisioner);
     let request = v1::CreateKeyRequest {
         name: name.to_owned(),
         grants,
         ttl: None,
+        provisioning: is_provisioner.then(|| v1::Provisioning {
+            prefix: "customer-".to_owned(),
+            template: "default".to_owned(),
+        }),
     };
     let mut keys = KeyServiceClient::new(cluster.channels[0].clone());
     let created = keys.create_key(as_tenant("", by, request)).await?;

@@ -106,6 +106,7 @@ async fn rules_are_set_listed_explained_and_deleted() {
     assert_eq!(list(true).await, rules);
 
     let delete = v1::DeleteLimitRequest {
+        shared: false,
         level: LimitLevel::Key.into(),
         tenants: String::new(),
         names: "stripe:*".to_owned(),

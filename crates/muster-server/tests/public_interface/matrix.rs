@@ -324,10 +324,10 @@ async fn state(cluster: &Cluster, admin: &str, id: &str) -> Vec<Vec<u8>> {
 /// Returns the expected error reason for a call that requires `right`, made for `tenant` with a role that applies only
 /// in the tenant `shop`. `has` is whether the role includes the right.
 fn expected(right: v1::Right, has: bool, tenant: &str) -> Option<&'static str> {
-    use v1::Right::{Find, ManageCluster, ManageTenants, ReadCluster};
+    use v1::Right::{CreateTenants, Find, ManageCluster, ManageTenants, ReadCluster};
     match right {
         Find => None,
-        ReadCluster | ManageTenants | ManageCluster => Some("NOT_PERMITTED"),
+        ReadCluster | CreateTenants | ManageTenants | ManageCluster => Some("NOT_PERMITTED"),
         _ if tenant != "shop" => Some("TENANT_NOT_FOUND"),
         _ if has => None,
         _ => Some("NOT_PERMITTED"),
@@ -376,6 +376,7 @@ async fn check_single_tenant_role(
             status
                 .message()
                 .replace(job, "JOB")
+                .replace(&format!("tenants is {tenant};"), "PATTERN")
                 .replace(&format!("{tenant:?}"), "TENANT"),
         ))
     };
@@ -424,8 +425,8 @@ async fn every_role_has_declared_rights_and_sees_only_its_tenants() {
         };
         let for_all = create_key(&cluster, &admin, "all", role_in("*")).await.unwrap();
         let own = create_key(&cluster, &admin, "one", role_in("shop")).await;
-        // The cluster administrator role cannot be granted for a single tenant.
-        assert_eq!(own.is_err(), *role == Role::ClusterAdmin);
+        // These roles cannot be granted for a single tenant.
+        assert_eq!(own.is_err(), matches!(role, Role::ClusterAdmin | Role::Provisioner));
         checks.spawn(check_role(
             cluster.channels[1].clone(),
             *role,

@@ -127,11 +127,14 @@ fn key() -> impl Strategy<Value = RowKey> {
         any::<u128>().prop_map(|id| RowKey::Session(SessionId(id))),
         any::<u64>().prop_map(RowKey::Ended),
         (any::<u64>(), name()).prop_map(|(id, name)| RowKey::KindCost(TenantId(id), name)),
-        (level(), short(), short()).prop_map(|(level, tenants, names)| RowKey::Limit(LimitSelector {
-            level,
-            tenants,
-            names
-        })),
+        (level(), short(), short(), any::<bool>()).prop_map(|(level, tenants, names, shared)| RowKey::Limit(
+            LimitSelector {
+                level,
+                tenants,
+                names,
+                shared
+            }
+        )),
         (level(), 0..3_u64, short()).prop_map(|(level, id, name)| RowKey::Gate(level, TenantId(id), name)),
         (0..3_u64, short(), short()).prop_map(|(id, queue, key)| RowKey::Order(TenantId(id), queue, key)),
         any::<u64>().prop_map(RowKey::Fleet),
@@ -151,6 +154,7 @@ fn row() -> impl Strategy<Value = Row> {
         samples::operations::rows(),
         samples::steps::rows(),
         samples::sqs::rows(),
+        samples::patterns::rows(),
     ];
     let sample = proptest::sample::select(samples.concat());
     (sample, numbers, any::<proptest::sample::Index>()).prop_map(|((_, mut row), (a, b, c, flag, name), state)| {
@@ -221,6 +225,8 @@ fn row() -> impl Strategy<Value = Row> {
             }
             Row::SqsSweep(row) => (row.tenant, row.until, row.queue) = (TenantId(a), b, name),
             Row::Chart(row) => (row.until, row.all.waited, row.left_out) = (a, b, flag),
+            Row::SharedGate(row) => (row.order.tokens, row.tenants) = (c, name),
+            Row::Pattern(row) => row.tenants = name,
             Row::Batch(row) => (row.id, row.created_at, row.name) = (JobId(c), a, name),
             Row::KeptEvent(row) => (row.until, row.key) = (a, name),
             Row::EventRule(row) => (row.tenant.0, row.matched) = (a, b),

@@ -85,6 +85,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
                 created_at: 1_700_000_000_000,
                 expires_at: 1_707_776_000_000,
                 used_at: 1_700_002_800_000,
+                provisioning: None,
             }),
         ),
     ]
@@ -143,6 +144,7 @@ pub(crate) fn commands() -> Vec<Command> {
             name: "ci".into(),
             grants: grants(),
             expires_at: 1_707_776_000_000,
+            provisioning: None,
         },
         IdentityCommand::RevokeKey { id: 0x1234_5678_9abc },
         IdentityCommand::UseKeys {

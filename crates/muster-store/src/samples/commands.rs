@@ -34,6 +34,7 @@ pub(crate) fn batch() -> CommandBatch {
             key: "smtp:eu".into(),
             retry_after: 2_000,
             why: JobError::default(),
+            shared: false,
         }),
     ];
     let session_id = SessionId(9);
@@ -85,6 +86,7 @@ pub(crate) fn batch() -> CommandBatch {
         Command::OpenKey {
             tenant: "acme".into(),
             key: "smtp:eu".into(),
+            shared: false,
         },
         Command::ReleaseOrder {
             tenant: "acme".into(),
@@ -172,6 +174,7 @@ pub(crate) fn batch() -> CommandBatch {
             left: 1,
             waits: "quota".into(),
             skipped: Vec::new(),
+            tenant: None,
         }))
         .into(),
         schedules::command(),

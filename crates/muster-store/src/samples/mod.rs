@@ -7,6 +7,7 @@ pub(crate) mod events;
 pub(crate) mod functions;
 pub(crate) mod leases;
 pub(crate) mod operations;
+pub(crate) mod patterns;
 mod rows;
 pub(crate) mod schedules;
 pub(crate) mod sqs;
@@ -61,6 +62,7 @@ pub(crate) fn spec(number: u64) -> JobSpec {
             preferred_labels: vec![("disk".into(), "fast".into())],
             slots: 6,
             enqueued_by: None,
+            fail_on_timeout: false,
         }
         .into(),
         ordering: Some(Box::new(OrderingKey {
@@ -125,6 +127,7 @@ fn defaults() -> JobDefaults {
         heartbeat_timeout: Some(30_000),
         deadline: Some(86_400_000),
         retain_steps: None,
+        fail_on_timeout: None,
     }
 }
 
@@ -329,6 +332,7 @@ fn limit() -> LimitRule {
             level: LimitLevel::Key,
             tenants: "acme".into(),
             names: "smtp:*".into(),
+            shared: false,
         },
         rate: Some(RateLimit {
             count: 100,
@@ -364,6 +368,7 @@ fn redrive() -> Redrive {
         replay: false,
         include_older: false,
         keep_steps: false,
+        tenants: None,
     }
 }
 

@@ -76,6 +76,7 @@ fn rule() -> AlertRule {
             },
         ],
         min_duration: 0,
+        tenants: "".into(),
     }
 }
 

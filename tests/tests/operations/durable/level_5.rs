@@ -42,6 +42,38 @@ async fn new_features_are_rejected_and_new_report_fields_are_ignored() {
             json!({ "amendments": [run.fenced(json!({}))] }),
         ),
         ("HistoryService/WriteRecord", json!({ "record": { "kind": "command" } })),
+        (
+            "HistoryService/StoreRecords",
+            json!({ "records": [{ "kind": "state" }] }),
+        ),
+        (
+            "JobService/Enqueue",
+            json!({ "job": { "kind": "order", "failOnTimeout": true } }),
+        ),
+        (
+            "KindService/SetKindDefaults",
+            json!({ "kind": "order", "set": { "failOnTimeout": true } }),
+        ),
+        (
+            "LimitService/SetLimit",
+            json!({ "limit": { "level": "LIMIT_LEVEL_KEY", "names": "llm", "concurrency": 1, "shared": true } }),
+        ),
+        (
+            "TenantPatternService/PauseByPattern",
+            json!({ "target": { "level": "LIMIT_LEVEL_KIND", "name": "order", "tenants": "*" } }),
+        ),
+        ("DeadJobService/ListDeadGroups", json!({ "tenants": "*" })),
+        (
+            "DeadJobService/StartRedrive",
+            json!({ "jobs": { "kind": "order" }, "tenants": "*" }),
+        ),
+        (
+            "KeyService/CreateKey",
+            json!({
+                "grants": [{ "tenant": "*", "role": "ROLE_PROVISIONER" }],
+                "provisioning": { "prefix": "c-", "template": "default" },
+            }),
+        ),
         ("HistoryService/ReadRecords", json!({ "kind": "command" })),
         ("WorkerService/OpenSteps", run.fenced(json!({ "wait": "1s" }))),
         (

@@ -2,8 +2,9 @@
 //! stop.
 
 use std::fmt::Write as _;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use clap::Args;
 use futures::future::join_all;
@@ -20,8 +21,8 @@ use crate::input::tenant_pattern::TenantPattern;
 use crate::output::{human, json};
 
 const ACTION: &str = "cancel jobs by filter";
-/// The difference between this machine's clock and the cluster's that the command to undo a cancellation allows for.
-const CLOCK_MARGIN: Duration = Duration::from_millis(250);
+/// The difference between the nodes' clocks that the command to undo a cancellation allows for.
+const CLOCK_MARGIN: Duration = Duration::from_millis(100);
 
 /// Which jobs to cancel, and how.
 #[derive(Args, Debug)]
@@ -76,7 +77,7 @@ pub(crate) async fn run(run: &Run, args: CancelArgs) -> Result<(), Failure> {
     }
     let mut filter = args.filter.search();
     filter.states = live(filter.states);
-    let started_at = SystemTime::now();
+    let (local_start, timer, cluster_start) = (SystemTime::now(), Instant::now(), Mutex::new(None));
     // The totals include the jobs of tenants in which the cancellation failed halfway.
     let (cancelled, running) = (AtomicU64::new(0), AtomicU64::new(0));
     let cancel = async |client: Client| {
@@ -86,6 +87,9 @@ pub(crate) async fn run(run: &Run, args: CancelArgs) -> Result<(), Failure> {
             false if args.dry_run => client.count_cancel(&filter).await.map(|counted| done = counted),
             false => client.cancel_where(&filter, args.grace, &mut done).await,
         };
+        if let Ok(mut earliest) = cluster_start.lock() {
+            *earliest = earliest.iter().copied().chain(done.started_at).min();
+        }
         cancelled.fetch_add(done.cancelled, Relaxed);
         running.fetch_add(done.running, Relaxed);
         result.map(|()| done.cancelled + done.running)
@@ -124,8 +128,16 @@ pub(crate) async fn run(run: &Run, args: CancelArgs) -> Result<(), Failure> {
     run.output.text(value, &text);
     if done.cancelled + done.running > 0 {
         if !args.dry_run {
-            let command = undo_command(run, &filter, args.tenants.get(), started_at, done.running > 0);
-            run.output.remark(&format!("to undo this: {command}"));
+            let start = cluster_start.into_inner().ok().flatten().unwrap_or(local_start);
+            // Running jobs finish later.
+            let end = (done.running == 0).then(|| start + timer.elapsed());
+            let command = undo_command(run, &filter, args.tenants.get(), start, end);
+            let scope = if end.is_some() {
+                ""
+            } else {
+                " and all later cancellations"
+            };
+            run.output.remark(&format!("to undo this{scope}: {command}"));
         }
     } else if result.is_ok() && args.tenants.get().is_none() {
         let filter = ListJobs {
@@ -138,16 +150,14 @@ pub(crate) async fn run(run: &Run, args: CancelArgs) -> Result<(), Failure> {
     result
 }
 
-/// Returns the command that redrives the jobs of a cancellation that has just finished. Running jobs finish later, so
-/// the period has no end if there were any.
+/// Returns the command that redrives the matching jobs that were cancelled in this period.
 fn undo_command(
     run: &Run,
     filter: &JobSearch,
     tenants: Option<&str>,
-    started_at: SystemTime,
-    has_running: bool,
+    start: SystemTime,
+    end: Option<SystemTime>,
 ) -> String {
-    let end = (!has_running).then(|| SystemTime::now() + CLOCK_MARGIN);
     let own = tenants.is_none() && !run.client.leaves_tenant_open();
     let options = [
         ("tenant", own.then(|| run.client.tenant().to_owned())),
@@ -156,8 +166,8 @@ fn undo_command(
         ("kind", filter.kind.clone()),
         ("tag", filter.tag.clone()),
         ("correlation-id", filter.correlation_id.clone()),
-        ("ended-after", json::rfc3339(started_at - CLOCK_MARGIN)),
-        ("ended-before", end.and_then(json::rfc3339)),
+        ("ended-after", json::rfc3339(start - CLOCK_MARGIN)),
+        ("ended-before", end.and_then(|end| json::rfc3339(end + CLOCK_MARGIN))),
     ];
     let mut command = "muster job redrive --state cancelled".to_owned();
     for (name, value) in options {

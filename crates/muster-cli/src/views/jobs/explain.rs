@@ -209,12 +209,17 @@ fn line(reason: &WaitReason, explained: &JobExplanation, bounds: LowerBounds, no
              left; see muster rollout list"
         ),
         WaitReason::Paused { level, name, note } => {
+            let pattern = note.strip_prefix("paused in all tenants that match ");
+            let pattern = pattern.and_then(|rest| rest.split(':').next());
+            let option = pattern
+                .map(|pattern| format!(" --tenants '{pattern}'"))
+                .unwrap_or_default();
             let note = if note.is_empty() {
                 String::new()
             } else {
                 format!(" ({note})")
             };
-            format!("{level} {name}, which is paused{note}; to resume it: muster {level} resume {name}")
+            format!("{level} {name}, which is paused{note}; to resume it: muster {level} resume {name}{option}")
         }
         WaitReason::Limit(wait) => limit("limit", wait, now),
         WaitReason::SharedLimit(wait) => limit("shared limit", wait, now),

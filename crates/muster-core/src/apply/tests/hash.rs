@@ -119,6 +119,7 @@ fn limits_and_order(bed: &mut Harness) {
     bed.one(Command::OpenKey {
         tenant: "default".into(),
         key: "mailer".into(),
+        shared: false,
     });
     bed.one(Command::ReleaseOrder {
         tenant: "default".into(),
@@ -223,6 +224,7 @@ fn no_op_commands_do_not_affect_hash() {
     let open = Command::OpenKey {
         tenant: "default".into(),
         key: "api".into(),
+        shared: false,
     };
     assert_eq!([open, quiet()].map(hash), [hash(Command::Tick); 2]);
 }

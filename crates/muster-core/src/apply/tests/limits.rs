@@ -356,6 +356,7 @@ fn throttling_closes_key_without_counting_attempt() {
     bed.one(Command::OpenKey {
         tenant: "default".into(),
         key: "api".into(),
+        shared: false,
     });
     assert_eq!(bed.started(), [1], "an operator opened it");
     assert_eq!(
@@ -572,6 +573,7 @@ fn opening_throttled_key_without_jobs_removes_its_gate() {
     bed.one(Command::OpenKey {
         tenant: "default".into(),
         key: "api".into(),
+        shared: false,
     });
     assert_eq!(bed.core.dispatch.gates().len(), before);
 }

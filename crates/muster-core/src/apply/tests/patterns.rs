@@ -123,6 +123,7 @@ fn tenants_take_turns_in_a_redrive_and_a_purged_one_leaves_it() {
         payload: None,
         rate: None,
         limit: 0,
+        replay: false,
         include_older: false,
         keep_steps: false,
         tenants: Some(tenants.clone()),

@@ -302,6 +302,7 @@ pub(super) mod tests {
             grouping,
             notify: Vec::new(),
             min_duration: 0,
+            tenants: "".into(),
         };
         AlertRow {
             tenant: TenantId(1),

@@ -51,6 +51,8 @@ const REASON_MAX: usize = 300;
 enum PartOutcome {
     /// This group of jobs has been processed, and the bulk redrive can continue with the next one immediately.
     Done,
+    /// The bulk redrive has only sorted jobs, and can continue immediately.
+    Sorted,
     /// The bulk redrive has reached its rate limit.
     Waits,
     /// The tenant cannot accept more jobs now, for example because of its quota.
@@ -123,7 +125,7 @@ impl Api {
             let id = row.what.id;
             let progress = running.entry(id).or_insert(earlier.remove(&id).unwrap_or_default());
             match self.next_part(row, copies, progress).await {
-                Ok(PartOutcome::Done) => pause = Duration::ZERO,
+                Ok(PartOutcome::Done | PartOutcome::Sorted) => pause = Duration::ZERO,
                 Ok(PartOutcome::Waits | PartOutcome::Blocked) => {}
                 Err(error) => {
                     tracing::warn!(redrive = id, %error, "a bulk redrive could not continue; retrying");
@@ -151,12 +153,22 @@ impl Api {
         if progress.tenant.replace(row.tenant) != Some(row.tenant) {
             progress.sorting = Sorting::default();
         }
-        let outcome = self.redrive_part(&row, copies, progress).await?;
-        // One blocked tenant must not slow down the others.
+        // A tenant that fails or is blocked must not slow down the others.
+        let outcome = match self.redrive_part(&row, copies, progress).await {
+            Ok(outcome) => outcome,
+            Err(error) => {
+                let failed = PartResult {
+                    waits: shortened(&error.item().message),
+                    ..PartResult::default()
+                };
+                self.advance(&row, Some(row.seen), &failed, Instant::now() + TIMEOUT)
+                    .await?
+            }
+        };
         progress.blocked = match outcome {
             PartOutcome::Blocked => progress.blocked + 1,
             PartOutcome::Done => 0,
-            PartOutcome::Waits => return Ok(outcome),
+            PartOutcome::Sorted | PartOutcome::Waits => return Ok(outcome),
         };
         if progress.blocked < row.remaining.len() {
             progress.part_size = progress.part_size.max(PART_AFTER_BLOCKED);
@@ -206,7 +218,9 @@ impl Api {
             .await
             .map_err(|error| Error::Internal(format!("reading the history: {error}")))??;
         *sorting = taken;
-        let Some(page) = page else { return Ok(PartOutcome::Done) };
+        let Some(page) = page else {
+            return Ok(PartOutcome::Sorted);
+        };
         let (mut visits, next) = self.prepare_part(row, page, searched, copies, deadline).await?;
         let mut tried = self.propose_part(row.what.id, &mut visits, deadline).await?;
         *part_size = if tried.waits.is_empty() {
@@ -272,6 +286,9 @@ impl Api {
                 job.redriven(id, generator.seed(), searched, level)
             };
             let mut spec = with_payload(&job, spec, row.what.payload.as_ref(), bytes_max);
+            if let Err(refusal) = job.spec.check_runnable() {
+                spec = Err(refusal.into());
+            }
             if spec.is_ok() && job.may_have_undone_steps() && !(row.what.replay || row.what.keep_steps) {
                 spec = Err(Error::FailureHandled(job.spec.id));
             }

@@ -87,8 +87,24 @@ impl Api {
         let webhooks = self.accepted_webhooks(&caller.tenant, &rule);
         let rule = rule::validated(rule, &webhooks).map_err(|violation| violation.within("rule"))?;
         if !rule.tenants.is_empty() {
-            self.select_tenants(&caller, "rule.tenants", &rule.tenants, Right::Read)
+            let monitored = self
+                .select_tenants(&caller, "rule.tenants", &rule.tenants, Right::Read)
                 .await?;
+            // The rule's tenant receives the alerts, which describe the other tenants' jobs.
+            if &*rule.tenants != "*" && monitored.contains(&self.tenant_of_read(&caller.tenant)?) && monitored.len() > 1
+            {
+                let allowed = format!(
+                    "a pattern that excludes the tenant {}, which would receive the others' alerts",
+                    caller.tenant
+                );
+                return Err(Violation::new(
+                    Reason::OutOfRange,
+                    "rule.tenants",
+                    validate::shown(&rule.tenants),
+                    allowed,
+                )
+                .into());
+            }
         }
         self.change_alert_rule(caller, &rule.name.clone(), AlertAction::Set(rule))
             .await?;
@@ -136,6 +152,9 @@ impl Api {
             what: "the alert rule".into(),
             name: name.clone(),
         })?;
+        if !row.rule.tenants.is_empty() {
+            caller.access.check_all(Right::Operate)?;
+        }
         if row.rule.notify.is_empty() {
             return Err(validate::required("notify", "a rule with at least one destination").into());
         }
@@ -188,10 +207,12 @@ impl Api {
     ) -> Result<v1::ListAlertsResponse, Error> {
         let read = self.begin_read(request.consistency, caller.deadline).await?;
         let tenant = self.tenant_or_all(&caller, request.all_tenants)?;
+        let reads_all = caller.access.check_all(Right::Read).is_ok();
         let mut rows: Vec<AlertRow> = self.raft().read(|core| {
             let from = core.alert_rules_after(tenant.map(|tenant| (tenant, Name::default())));
             let own = from.take_while(|row| tenant.is_none_or(|tenant| row.tenant == tenant));
             own.filter(|row| !request.firing_only || !row.firing.is_empty())
+                .filter(|row| reads_all || row.rule.tenants.is_empty())
                 .take(LISTED_MAX + 1)
                 .cloned()
                 .collect()

@@ -94,6 +94,8 @@ impl Api {
         pattern: Option<String>,
     ) -> Result<(), Error> {
         if let Some(pattern) = pattern {
+            // All redrives by pattern share one limit, which a single tenant must not be able to reach.
+            caller.access.check_all(Right::Operate)?;
             let tenants = self
                 .select_tenants(&caller, "tenants", &pattern, Right::Operate)
                 .await?;
@@ -134,10 +136,11 @@ impl Api {
     ) -> Result<v1::ListRedrivesResponse, Error> {
         self.linearize(caller.deadline).await?;
         let tenant = self.tenant_id(&caller.tenant, caller.deadline).await?;
+        let reads_all = caller.access.check_all(Right::Read).is_ok();
         let (mut rows, time) = self.raft().read(|core| {
             let own = core
                 .redrives()
-                .filter(|row| row.tenant == tenant || covers(&caller, Right::Read, row));
+                .filter(|row| row.tenant == tenant || (reads_all && row.what.tenants.is_some()));
             (own.cloned().collect::<Vec<_>>(), TimeOfDay(core.clock_offset()))
         });
         rows.sort_by_key(|row| (row.begun_at, row.what.id));
@@ -166,11 +169,9 @@ impl Api {
                 Violation::new(Reason::IdInvalid, "id", validate::shown(&request.id), allowed)
             })?;
         self.linearize(caller.deadline).await?;
-        let by_pattern = |row: &&RedriveRow| row.what.id == id && row.what.tenants.is_some();
-        if let Some(row) = self.raft().read(|core| core.redrives().find(by_pattern).cloned()) {
-            if !covers(&caller, Right::Operate, &row) {
-                caller.access.check_all(Right::Operate)?;
-            }
+        let by_pattern = |row: &RedriveRow| row.what.id == id && row.what.tenants.is_some();
+        if self.raft().read(|core| core.redrives().any(by_pattern)) {
+            caller.access.check_all(Right::Operate)?;
             AuditContext::set_target(None, None);
         }
         let tenant = caller.tenant.clone();
@@ -178,12 +179,6 @@ impl Api {
             .await?;
         Ok(v1::StopRedriveResponse {})
     }
-}
-
-/// Returns whether a redrive has a tenant pattern, and the caller has `right` in every tenant that it affects.
-fn covers(caller: &Caller, right: Right, row: &RedriveRow) -> bool {
-    let tenants = row.what.tenants.as_deref();
-    tenants.is_some_and(|tenants| tenants.iter().all(|tenant| caller.access.may(right, *tenant)))
 }
 
 pub(super) fn name(id: RedriveId) -> String {

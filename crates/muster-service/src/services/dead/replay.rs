@@ -122,6 +122,7 @@ impl Api {
     }
 
     async fn replay_once(&self, caller: &Caller, row: &JobRow, applied: LogIndex) -> Result<JobId, Error> {
+        row.spec.check_runnable()?;
         let (from, deadline) = (row.spec.id, caller.deadline);
         let id = from.replayed(replay_id(caller));
         if self.find_known_job(row.tenant, id, deadline).await?.is_some() {

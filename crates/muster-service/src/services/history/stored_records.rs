@@ -1,7 +1,5 @@
 //! Stores data in the history as jobs that have already succeeded.
 
-use std::collections::BTreeSet;
-
 use muster_core::{
     Command, Feature, HELD, JobFilter, JobId, JobSpec, Millis, Name, Reply, StoreRecords, TenantId, Timestamp,
 };
@@ -28,7 +26,8 @@ impl Api {
         if request.records.is_empty() {
             return Err(validate::required("records", "1 to 1,000 records").into());
         }
-        validate::count("records", request.records.len(), RECORDS_MAX)?;
+        let most = if request.outlive_correlated { 1 } else { RECORDS_MAX };
+        validate::count("records", request.records.len(), most)?;
         let min_retention = validate::span("min_retention", request.min_retention.as_ref(), 0, MIN_RETENTION_MAX, 0)?;
         let deadline = caller.deadline;
         // Checked here, because large payloads are uploaded before the command is proposed.
@@ -104,7 +103,7 @@ fn validated(
 /// Returns when the last finished job with the correlation id of one of these records leaves the history.
 fn latest_expiry(store: &StateStore, tenant: TenantId, records: &[JobSpec]) -> muster_store::Result<Timestamp> {
     let mut latest = 0;
-    for correlation in records.iter().filter_map(JobSpec::correlation).collect::<BTreeSet<_>>() {
+    for correlation in records.iter().filter_map(JobSpec::correlation) {
         let filter = JobFilter {
             correlation: Some(Name::from(correlation)),
             ..JobFilter::default()

@@ -61,6 +61,7 @@ impl Api {
         let (jobs, by_id) = match chosen {
             JobSelection::Ids(jobs) => (jobs, true),
             JobSelection::Filter(filter, page) => {
+                response.started_at = self.time_of_day().of(self.raft().clock());
                 let chosen = self
                     .select_jobs(tenant, &filter, &page, caller.deadline, |row| {
                         Some((row.spec.id, row.state))

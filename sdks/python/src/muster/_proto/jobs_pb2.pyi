@@ -1325,16 +1325,18 @@ class CancelJobsRequest(_message.Message):
     def __init__(self, ids: _Optional[_Iterable[str]] = ..., filter: _Optional[_Union[JobFilter, _Mapping]] = ..., grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., dry_run: bool = ..., page_token: _Optional[str] = ...) -> None: ...
 
 class CancelJobsResponse(_message.Message):
-    __slots__ = ("cancelled", "running", "states", "next_page_token")
+    __slots__ = ("cancelled", "running", "states", "next_page_token", "started_at")
     CANCELLED_FIELD_NUMBER: _ClassVar[int]
     RUNNING_FIELD_NUMBER: _ClassVar[int]
     STATES_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    STARTED_AT_FIELD_NUMBER: _ClassVar[int]
     cancelled: int
     running: int
     states: _containers.RepeatedScalarFieldContainer[JobState]
     next_page_token: str
-    def __init__(self, cancelled: _Optional[int] = ..., running: _Optional[int] = ..., states: _Optional[_Iterable[_Union[JobState, str]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+    started_at: _timestamp_pb2.Timestamp
+    def __init__(self, cancelled: _Optional[int] = ..., running: _Optional[int] = ..., states: _Optional[_Iterable[_Union[JobState, str]]] = ..., next_page_token: _Optional[str] = ..., started_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class SetCancelGraceRequest(_message.Message):
     __slots__ = ("level", "name", "grace")

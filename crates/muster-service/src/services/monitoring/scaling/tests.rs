@@ -40,6 +40,7 @@ fn limited(concurrency: u32, per_second: u32) -> LaneLoad {
         rate,
         cost: 1,
         throttled: false,
+        shared_by: None,
     };
     LaneLoad {
         limits: vec![limit],
