@@ -130,6 +130,9 @@ impl Core {
     /// Rechecks every reservation of slots for a multi-slot job, and queues its worker class for assignment if the
     /// class can make progress.
     pub(super) fn recheck_gathers(&mut self) {
+        if !self.dispatch.gathering.is_empty() {
+            self.queue_gathers_at_shared_limits();
+        }
         for i in 0..self.dispatch.gathering.len() {
             let class = self.dispatch.gathering[i];
             self.recheck_gather(class);
@@ -152,13 +155,37 @@ impl Core {
     /// Returns a lane of multi-slot jobs for which the worker class is reserving slots but that a limit or a pause
     /// blocks, and the state in which to park it. Only the first lane of each line is considered.
     fn blocked_gather_lane(&self, class: ClassRef) -> Option<(LaneRef, LaneState)> {
-        let gather = self.dispatch.classes[class].gather?;
-        let places = &self.tenants[gather.tenant].places;
-        let own = places
-            .iter()
-            .filter(|ready_lanes| (ready_lanes.place.0, ready_lanes.place.1) == (class, gather.slots));
-        let mut lanes = own.filter_map(|ready_lanes| ready_lanes.lanes.first());
-        lanes.find_map(|((_, lane), ())| Some((*lane, self.closed_gate(*lane)?)))
+        self.gather_lanes(class)
+            .find_map(|lane| Some((lane, self.closed_gate(lane)?)))
+    }
+
+    /// Returns the first lane of each line that has jobs for which the worker class is reserving slots.
+    fn gather_lanes(&self, class: ClassRef) -> impl Iterator<Item = LaneRef> {
+        self.dispatch.classes[class].gather.into_iter().flat_map(move |gather| {
+            let places = self.tenants[gather.tenant].places.iter();
+            let own =
+                places.filter(move |ready_lanes| (ready_lanes.place.0, ready_lanes.place.1) == (class, gather.slots));
+            own.filter_map(|ready_lanes| Some(ready_lanes.lanes.first()?.0.1))
+        })
+    }
+
+    /// Queues the tenants for which slots are being reserved at the shared limits that no longer admit their jobs, which
+    /// makes those reservations futile.
+    #[cold]
+    fn queue_gathers_at_shared_limits(&mut self) {
+        // This changes replicated state, so the order must not depend on table positions.
+        let mut classes = self.dispatch.gathering.clone();
+        classes.sort_by_key(|class| &self.dispatch.classes[*class].what);
+        for class in classes {
+            loop {
+                self.recheck_gather(class);
+                let mut lanes: Vec<LaneRef> = self.gather_lanes(class).collect();
+                lanes.sort_by_key(|lane| self.dispatch.lanes[*lane].head);
+                if !lanes.into_iter().any(|lane| self.join_queue_if_scarce(lane, None)) {
+                    break;
+                }
+            }
+        }
     }
 
     /// Returns the session that is reserving slots for a multi-slot job, and the job's tenant, if the session now has

@@ -665,6 +665,21 @@ pub struct SharedOrder {
     pub timer: Timestamp,
     /// Whether the limiter has waited for a free slot in vain, and now skips the tenants that have none.
     pub skips: bool,
+    /// The start that the limiter has reserved for a tenant that could not use its turn.
+    pub reserved: Option<ReservedStart>,
+    /// The earliest time of the limiter's next reservation.
+    pub reserves_from: Timestamp,
+}
+
+/// One start that a shared limiter withholds from all tenants but one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReservedStart {
+    /// The tenant that may use the start.
+    pub tenant: TenantId,
+    /// The number of reserved tokens.
+    pub cost: u32,
+    /// When the reservation expires.
+    pub until: Timestamp,
 }
 
 impl SharedOrder {
@@ -674,6 +689,8 @@ impl SharedOrder {
         starts: 0,
         timer: 0,
         skips: false,
+        reserved: None,
+        reserves_from: 0,
     };
 }
 

@@ -228,13 +228,14 @@ impl Run {
         self.chain.follow(&commands, fresh, &applied, &self.core)?;
         self.model.settle(&self.core)?;
         self.events(&applied)?;
+        let rows = self.core.rows();
         self.model.take_gathers(&self.core);
+        self.model.take_reservations(&rows);
         self.model.work_is_conserved(self.core.next_due())?;
         self.model.wide_jobs_do_not_starve()?;
         self.model.record_blocked_jobs();
         self.timers(commands.last())?;
         self.model.compare(&self.core)?;
-        let rows = self.core.rows();
         self.model
             .compare_memory(&rows, self.core.meta().ended_floor, |index| self.times[&index])?;
         self.core.check_invariants()?;

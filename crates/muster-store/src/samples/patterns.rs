@@ -61,6 +61,12 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
             starts: 6,
             timer: 7,
             skips: true,
+            reserved: Some(ReservedStart {
+                tenant: TenantId(4),
+                cost: 8,
+                until: 9,
+            }),
+            reserves_from: 10,
         },
     };
     let pattern = PatternRow {

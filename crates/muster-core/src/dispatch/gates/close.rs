@@ -197,6 +197,9 @@ impl Core {
                 let order = &mut gate.sharing_mut().order;
                 (order.timer, order.skips) = (0, has_waited);
             }
+            if gate.sharing().order.reserved.is_some_and(|start| start.until <= now) {
+                gate.end_reservation(now);
+            }
             if gate.shut_until <= now {
                 gate.clear_shut();
             }

@@ -249,7 +249,7 @@ impl Gate {
     /// Returns when the limiter's timer should fire, or 0 if it needs none. The timer either reopens the limiter or, if
     /// no jobs use it, removes it once its token bucket is full.
     pub(crate) fn due(&self) -> Timestamp {
-        let (closed, shared) = (self.closed_until(), self.sharing().order.timer);
+        let (closed, shared) = (self.closed_until(), self.sharing_timer().unwrap_or(0));
         if shared != 0 && (closed == 0 || shared < closed) {
             return shared;
         }

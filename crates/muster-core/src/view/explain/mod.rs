@@ -196,8 +196,8 @@ impl Core {
             (LimitCause::Full, 0)
         } else if gate.admits_at(cost) > now {
             (LimitCause::Rate, gate.admits_at(cost))
-        } else if let Some(end) = gate.slot_wait_end().filter(|_| parked) {
-            // The remaining capacity is reserved for the first tenant in the queue.
+        } else if let Some(end) = gate.sharing_timer().filter(|_| parked && gate.is_shared_limiter()) {
+            // The remaining capacity is reserved for an earlier tenant.
             (LimitCause::Full, end)
         } else {
             return None;

@@ -1,7 +1,7 @@
 //! Models rate and concurrency limits: which rule applies, how many tokens a job start consumes, and which jobs are
 //! blocked.
 
-use muster_core::{JobId, JobSpec, JobState, LimitLevel, LimitRule, Name, RateLimit, Timestamp};
+use muster_core::{JobId, JobSpec, JobState, LimitLevel, LimitRule, Name, RateLimit, Row, Timestamp};
 
 use super::{Job, Model};
 use crate::samples::SHARED_PATTERNS;
@@ -170,14 +170,28 @@ impl Model {
         all.filter(|limiter| limiter.shared).collect()
     }
 
-    /// Returns whether a shared limiter may be keeping its turn for an available job that no worker has room for.
+    /// Returns whether a shared limiter may be keeping its turn for an available job that no worker has room for,
+    /// or has reserved a start.
     fn may_wait_for_slot(&self, limiter: &Limiter) -> bool {
         let has_no_slot = |job: &Job| {
             let mut sessions = self.sessions.iter().filter(|session| session.gathers.is_none());
             let slots = u64::from(job.spec.options.slots);
             job.is(JobState::Available) && !sessions.any(|it| it.free() >= slots && job.matches(&it.spec.class))
         };
-        limiter.shared && self.behind(limiter, has_no_slot) > 0
+        self.reserving.contains(limiter) || (limiter.shared && self.behind(limiter, has_no_slot) > 0)
+    }
+
+    pub fn take_reservations(&mut self, rows: &[Row]) {
+        let reserving = rows.iter().filter_map(|row| match row {
+            Row::SharedGate(row) if row.order.reserved.is_some() => Some(Limiter {
+                level: row.gate.level,
+                tenant: row.tenants.clone(),
+                name: row.gate.name.clone(),
+                shared: true,
+            }),
+            _ => None,
+        });
+        self.reserving = reserving.collect();
     }
 
     pub fn change_rules(&mut self, change: impl FnOnce(&mut Vec<LimitRule>)) {

@@ -10,6 +10,7 @@
 mod check;
 mod links;
 mod queue;
+mod reserve;
 mod serve;
 #[cfg(test)]
 mod tests;
@@ -74,6 +75,6 @@ impl Sharing {
 pub(super) struct OpenLimiters {
     /// The limiters that the current round of assignment has yet to examine.
     due: BTreeMap<GateKey, GateRef>,
-    /// The limiters whose first member is waiting for a free slot.
+    /// The limiters whose first member is waiting for a free slot, or for the end of a reservation.
     stalled: BTreeMap<GateKey, GateRef>,
 }

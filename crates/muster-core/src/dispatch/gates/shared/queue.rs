@@ -18,25 +18,31 @@ const UNIT: u128 = 1 << 30;
 const IDLE_CHECK_INTERVAL: Millis = 60_000;
 
 impl Core {
-    /// Returns how many jobs that cost `cost` tokens a limiter's concurrency and its rate admit now.
-    fn capacity(&self, limiter: &Gate, cost: u32) -> [u64; 2] {
+    /// Returns how many jobs that cost `cost` tokens a limiter's concurrency and its rate admit now, in addition to a
+    /// start with the cost `reserved`.
+    fn capacity(&self, limiter: &Gate, cost: u32, reserved: Option<u32>) -> [u64; 2] {
         let jobs = match limiter.limit.concurrency {
             0 => u64::MAX,
-            most => most.saturating_sub(limiter.running).into(),
+            most => most
+                .saturating_sub(limiter.running + u32::from(reserved.is_some()))
+                .into(),
         };
-        let tokens = |rate| u64::from(gcra::level(&rate, limiter.arrival, self.meta.now) / cost.max(1));
-        [jobs, limiter.limit.rate.map_or(u64::MAX, tokens)]
+        let level = |rate| gcra::level(&rate, limiter.arrival, self.meta.now).saturating_sub(reserved.unwrap_or(0));
+        [
+            jobs,
+            limiter
+                .limit
+                .rate
+                .map_or(u64::MAX, |rate| u64::from(level(rate) / cost.max(1))),
+        ]
     }
 
-    /// Returns how many jobs a shared limit admits now.
-    fn starts_admitted(&self, limit: SharedLimit) -> u64 {
-        let limiter = &self.dispatch.gates[limit.limiter];
-        let [jobs, tokens] = self.capacity(limiter, limit.cost);
-        if limiter.closed_until() == 0 {
-            jobs.min(tokens)
-        } else {
-            0
-        }
+    /// Returns how many of a tenant's jobs a shared limit admits now.
+    pub(super) fn starts_admitted(&self, limit: SharedLimit) -> u64 {
+        let (limiter, member) = (&self.dispatch.gates[limit.limiter], &self.dispatch.gates[limit.member]);
+        let [jobs, tokens] = self.capacity(limiter, limit.cost, limiter.reserved_against(member));
+        let is_open = limiter.throttled_until == 0 && (limiter.shut_until == 0 || limiter.is_reserved_for(member));
+        if is_open { jobs.min(tokens) } else { 0 }
     }
 
     /// Queues the tenant of a selected lane at the lane's scarcest shared limit, if that limit admits fewer starts than
@@ -53,7 +59,8 @@ impl Core {
         });
         let scarce = lane.shared.iter().filter_map(|limit| {
             let queued = self.dispatch.gates[limit.limiter].sharing().queued() as u64;
-            let wanted = if free == 0 { 1 } else { free + queued };
+            let has_turn = self.dispatch.gates[limit.limiter].is_reserved_for(&self.dispatch.gates[limit.member]);
+            let wanted = if free == 0 || has_turn { 1 } else { free + queued };
             let admitted = self.starts_admitted(*limit);
             (admitted < wanted).then_some(((admitted, Reverse(queued)), *limit))
         });
@@ -74,11 +81,19 @@ impl Core {
             let order = &mut gate.sharing_mut().order;
             order.tokens = order.tokens.max(time);
         });
+        self.end_reservation_for(limiter, member);
         if self.leads_queue(member) {
             self.change_gate(limiter, Gate::clear_shut);
         }
         self.park(number, LaneState::Parked(member));
         true
+    }
+
+    fn end_reservation_for(&mut self, limiter: GateRef, member: GateRef) {
+        let now = self.meta.now;
+        if self.dispatch.gates[limiter].is_reserved_for(&self.dispatch.gates[member]) {
+            self.change_gate(limiter, |gate| gate.end_reservation(now));
+        }
     }
 
     /// Removes a tenant from the queue of a limiter, and offers its jobs to the workers again.
@@ -116,16 +131,16 @@ impl Core {
     pub(super) fn first_member(&self, number: GateRef) -> Option<GateRef> {
         let limiter = &self.dispatch.gates[number];
         let first = |by: usize| limiter.sharing().queue[by].first().map(|(.., member)| *member);
-        let cost = self.turn_of(first(BY_TOKENS)?).map_or(1, |(_, cost)| cost);
-        let [jobs, tokens] = self.capacity(limiter, cost);
+        let cost = self.turn_of(first(BY_TOKENS)?).map_or(1, |(_, limit)| limit.cost);
+        let [jobs, tokens] = self.capacity(limiter, cost, None);
         first(if tokens < jobs { BY_TOKENS } else { BY_RUNNING })
     }
 
-    /// Returns the lane of the job for which a member is queued, and the job's cost.
-    pub(super) fn turn_of(&self, member: GateRef) -> Option<(LaneRef, u32)> {
+    /// Returns the lane of the job for which a member is queued, and the lane's link to the member.
+    pub(super) fn turn_of(&self, member: GateRef) -> Option<(LaneRef, SharedLimit)> {
         let lane = self.lane_of_shut_job(member)?;
         let mut limits = self.dispatch.lanes[lane].shared.iter();
-        Some((lane, limits.find(|limit| limit.member == member)?.cost))
+        Some((lane, *limits.find(|limit| limit.member == member)?))
     }
 
     /// Updates a member's entry in its limiter's queue after the member, its running jobs or its weight have changed.
@@ -172,6 +187,7 @@ impl Core {
     pub(in crate::dispatch) fn charge_shared_limits(&mut self, lane: LaneRef) {
         for at in 0..self.dispatch.lanes[lane].shared.len() {
             let limit = self.dispatch.lanes[lane].shared[at];
+            self.end_reservation_for(limit.limiter, limit.member);
             let (limiter, member) = (&self.dispatch.gates[limit.limiter], &self.dispatch.gates[limit.member]);
             let time = limiter.sharing().order.tokens.max(member.sharing().order.tokens);
             let starts = limiter.sharing().order.starts + 1;

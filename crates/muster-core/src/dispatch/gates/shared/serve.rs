@@ -13,10 +13,11 @@ use crate::protocol::ids::{Millis, Timestamp};
 pub(super) const SLOT_WAIT: Millis = 250;
 
 impl Gate {
-    /// Returns until when a shared limiter waits for a free slot for its first tenant, if it does.
-    pub(crate) fn slot_wait_end(&self) -> Option<Timestamp> {
-        let timer = self.is_shared_limiter().then(|| self.sharing().order.timer);
-        timer.filter(|end| *end != 0)
+    /// Returns the next time at which a shared limiter or member stops waiting or reserving, if it does either.
+    pub(crate) fn sharing_timer(&self) -> Option<Timestamp> {
+        let order = &self.sharing.as_ref()?.order;
+        let ends = [Some(order.timer), order.reserved.map(|start| start.until)];
+        ends.into_iter().flatten().filter(|end| *end != 0).min()
     }
 }
 
@@ -27,7 +28,14 @@ impl Gates {
         !self.open.due.is_empty()
     }
 
-    /// Makes the limiters that are waiting for a free slot due again.
+    /// Sets a due limiter aside until it changes or the next round of assignment begins.
+    fn stall(&mut self, limiter: GateRef) {
+        self.open
+            .stalled
+            .extend(self.open.due.remove_entry(&self.slab[limiter].key));
+    }
+
+    /// Makes the stalled limiters due again.
     #[inline]
     pub(in crate::dispatch) fn retry_stalled_limiters(&mut self) {
         if !self.open.stalled.is_empty() {
@@ -41,8 +49,8 @@ impl Dispatch {
     pub(in crate::dispatch) fn has_unserved_limiter(&self) -> bool {
         let gates = &self.gates;
         let is_unserved = |limiter: &GateRef| {
-            let order = gates[*limiter].sharing().order;
-            order.timer == 0 && (!order.skips || self.has_free_slots_for(*limiter))
+            let gate = &gates[*limiter];
+            gate.sharing_timer().is_none() && (!gate.sharing().order.skips || self.has_free_slots_for(*limiter))
         };
         gates.has_due_limiter() && gates.open.due.values().any(is_unserved)
     }
@@ -96,18 +104,28 @@ impl Core {
             return None;
         };
         let gate = &self.dispatch.gates[limiter];
-        let Some((lane, cost)) = self.turn_of(member).filter(|(_, cost)| !gate.exceeds_burst(*cost)) else {
+        let Some((lane, limit)) = self
+            .turn_of(member)
+            .filter(|(_, limit)| !gate.exceeds_burst(limit.cost))
+        else {
             self.leave_queue(member);
             return None;
         };
-        let admitted_at = gate.admits_at(cost);
-        if admitted_at > self.meta.now {
-            self.shut(limiter, admitted_at, None);
+        if self.starts_admitted(limit) == 0 {
+            let tokens = limit
+                .cost
+                .saturating_add(gate.reserved_against(&self.dispatch.gates[member]).unwrap_or(0));
+            match (!gate.exceeds_burst(tokens)).then(|| gate.admits_at(tokens)) {
+                Some(at) if at > self.meta.now => self.shut(limiter, at, None),
+                // Only the reserved start remains.
+                _ => self.dispatch.gates.stall(limiter),
+            }
             return None;
         }
         let Some(class) = self.class_with_free_slots(lane) else {
-            if !self.gather_for(member, lane) {
-                self.wait_for_slot(limiter, member);
+            if self.gather_for(member, lane) || !self.wait_for_slot(limiter) {
+                self.leave_queue(member);
+                self.reserve_start(limit);
             }
             return None;
         };
@@ -127,6 +145,9 @@ impl Core {
             return Some((class, other, lane));
         }
         self.leave_queue(member);
+        if self.waits_for_other_limiter(lane, limiter) {
+            self.reserve_start(limit);
+        }
         // The turn belongs to the tenant, so a more urgent job that has arrived since then takes it.
         while self.tenant_is_open(tenant) && !self.is_stopped_by_cluster_limit(class) {
             let lane = self.next_lane(class, tenant, free)?;
@@ -176,33 +197,35 @@ impl Core {
         true
     }
 
-    /// Lets a limiter wait for a free slot for its first member. After that wait, skips the member if another tenant
-    /// could use its turn, so that the queue stays intact while all workers are busy.
-    fn wait_for_slot(&mut self, limiter: GateRef, member: GateRef) {
+    /// Lets a limiter wait for a free slot for its first member, and returns whether it does. After a short time, it waits
+    /// only while no other tenant could use the turn, so that the queue stays intact while all workers are busy.
+    fn wait_for_slot(&mut self, limiter: GateRef) -> bool {
         let order = self.dispatch.gates[limiter].sharing().order;
         if order.skips && self.dispatch.has_free_slots_for(limiter) {
-            self.leave_queue(member);
-            return;
+            return false;
         }
         if order.timer == 0 && !order.skips {
             let end = self.meta.now.saturating_add(SLOT_WAIT);
             self.change_gate(limiter, |gate| gate.sharing_mut().order.timer = end);
         }
-        let Gates { slab, open, .. } = &mut self.dispatch.gates;
-        open.stalled.extend(open.due.remove_entry(&slab[limiter].key));
+        self.dispatch.gates.stall(limiter);
+        true
     }
 
     /// Returns whether a shared limiter is waiting for a worker of this class to offer up to `slots` slots.
     pub(in crate::dispatch) fn is_slot_awaited(&self, class: ClassRef, slots: u32) -> bool {
         let open = &self.dispatch.gates.open;
         open.stalled.values().chain(open.due.values()).any(|limiter| {
+            let turn = self.first_member(*limiter).and_then(|member| self.turn_of(member));
+            let Some((lane, _)) = turn.filter(|(_, limit)| self.starts_admitted(*limit) > 0) else {
+                return false;
+            };
             if self.dispatch.gates[*limiter].sharing().order.skips {
                 let accepts = |route: &Route| route.key.slots <= slots && route.classes.contains(&class);
                 return self.dispatch.waiting_routes(*limiter).any(accepts);
             }
-            let turn = self.first_member(*limiter).and_then(|member| self.turn_of(member));
-            let lane = turn.map(|(lane, _)| &self.dispatch.lanes[lane]);
-            lane.is_some_and(|lane| lane.slots <= slots && lane.classes.contains(&class))
+            let lane = &self.dispatch.lanes[lane];
+            lane.slots <= slots && lane.classes.contains(&class)
         })
     }
 }

@@ -1,5 +1,6 @@
 //! Tests of shared limits. The property tests cover their exactness and the tenants' shares.
 
+use super::reserve::RESERVATION_MAX;
 use super::serve::SLOT_WAIT;
 use crate::testing::*;
 use crate::*;
@@ -78,8 +79,9 @@ fn tenant_that_cannot_start_is_skipped() {
     assert_eq!(bed.started(), [3]);
 }
 
-#[test]
-fn limiter_waits_briefly_for_a_slot_for_its_first_tenant() {
+/// Returns a harness in which the limiter has reserved its only start for job 2, whose worker is busy with job 3. Job 4
+/// is next.
+fn with_reservation() -> Harness {
     let mut bed = with_rule(shared("*", None, 1));
     let mut busy = hello(2, bed.index);
     busy.class.kinds[0].kind = "render".into();
@@ -96,7 +98,56 @@ fn limiter_waits_briefly_for_a_slot_for_its_first_tenant() {
     assert_eq!(bed.started(), [3]);
     assert!(!starts(&mut bed, 4, "c-2"));
     bed.end(1, succeeded());
-    assert_eq!((bed.started(), bed.tick(), bed.started()), (vec![], SLOT_WAIT, vec![4]));
+    assert_eq!((bed.started(), bed.tick(), bed.started()), (vec![], SLOT_WAIT, vec![]));
+    bed
+}
+
+#[test]
+fn tenant_with_a_busy_worker_keeps_its_turn() {
+    let mut bed = with_reservation();
+    bed.now += 800;
+    bed.report(2, vec![], 2);
+    assert_eq!(bed.started(), [2]);
+    bed.end(2, succeeded());
+    assert_eq!(bed.started(), [4]);
+}
+
+#[test]
+fn reservation_expires_and_leaves_the_rest_of_the_limit_to_others() {
+    let mut bed = with_reservation();
+    assert_eq!((bed.tick(), bed.started()), (RESERVATION_MAX, vec![4]));
+    let mut bed = with_reservation();
+    set(&mut bed, shared("*", None, 2));
+    assert_eq!(bed.started(), [4]);
+}
+
+#[test]
+fn job_under_two_saturated_limits_gets_its_turn() {
+    for rate in [None, Some((1, 100, 1))] {
+        let mut rule = shared("*", rate, u32::from(rate.is_none()));
+        rule.selector.names = "*".into();
+        let mut bed = with_rule(rule);
+        let of = |tenant: &str, spec| JobSpec {
+            tenant: tenant.into(),
+            ..spec
+        };
+        for (tenant, key, first) in [("c-1", "llm", 10), ("c-2", "mail", 20)] {
+            bed.now += 50;
+            bed.all(
+                (first..first + 5)
+                    .map(|id| Command::Enqueue(Box::new(of(tenant, with_keys(job(id), &[key])))))
+                    .collect(),
+            );
+        }
+        bed.enqueue(of("other", with_keys(job(1), &["llm", "mail"])));
+        // The two limits never open at the same time.
+        for running in [10, 20] {
+            bed.now += 50;
+            bed.one(Command::Tick);
+            bed.end(running, succeeded());
+        }
+        assert_eq!(bed.state(1), Some(JobState::Running), "{rate:?}");
+    }
 }
 
 #[test]
