@@ -310,6 +310,7 @@ fn limit_rule(log: &mut Log, n: u64) {
             level: LimitLevel::Queue,
             tenants: log.tenant(n),
             names: name(n),
+            shared: false,
         },
         rate: None,
         concurrency: 1,
@@ -355,6 +356,7 @@ fn api_key(log: &mut Log, n: u64) {
         name: name(n),
         grants: Arc::new([grant]),
         expires_at: 0,
+        provisioning: None,
     };
     log.one(Command::Identity(key.into()));
 }
@@ -380,6 +382,7 @@ fn redrive(log: &mut Log, n: u64) {
         replay: false,
         include_older: false,
         keep_steps: false,
+        tenants: None,
     };
     log.one(DeadCommand::Redrive(redrive.into()));
 }
@@ -421,6 +424,7 @@ fn workflow(log: &mut Log, n: u64) {
         let parents = (0..position).map(|position| Parent {
             position,
             need: Need::Succeeded,
+            shared: false,
         });
         job.extras.get_or_insert_default().member = Some(Box::new(WorkflowJob {
             workflow: template.id,

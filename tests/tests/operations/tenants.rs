@@ -83,12 +83,8 @@ impl Service {
 
     async fn fail_all(&self, class: &str) {
         let fail = async |job: &FetchedJob| {
-            report(
-                &self.client(&job.tenant),
-                job,
-                JobError::permanent("failed").with_class(class),
-            )
-            .await
+            let error = JobError::permanent("failed").with_class(class);
+            report(&self.client(&job.tenant), job, error).await;
         };
         for jobs in self.fetch().await.chunks(CONCURRENCY) {
             join_all(jobs.iter().map(fail)).await;

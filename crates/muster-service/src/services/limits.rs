@@ -83,7 +83,13 @@ impl Api {
         let mut rules = self.raft().read(Core::limits);
         let spans_tenants = |rule: &LimitRule| request.all_tenants || (rule.selector.shared && sees_totals);
         rules.retain(|rule| spans_tenants(rule) || Core::limit_concerns(&rule.selector, &caller.tenant));
-        let uses_if = |is_needed: bool, tenant| is_needed.then(|| self.limit_uses(tenant)).unwrap_or_default();
+        let uses_if = |is_needed: bool, tenant| {
+            if is_needed {
+                self.limit_uses(tenant)
+            } else {
+                BTreeMap::new()
+            }
+        };
         let totals = uses_if(rules.iter().any(spans_tenants), None);
         let own = uses_if(!request.all_tenants, Some(tenant));
         let limits = rules.iter().map(|rule| {

@@ -98,7 +98,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
         ("row-shared-limit", Row::Limit(shared_rule())),
         ("row-shared-gate", Row::SharedGate(gate.into())),
         ("row-pattern", Row::Pattern(pattern)),
-        ("row-redrive-by-pattern", Row::Redrive(redrive.into())),
+        ("row-redrive-by-pattern", Row::Redrive(redrive)),
     ]
 }
 

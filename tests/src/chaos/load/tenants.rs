@@ -105,7 +105,7 @@ pub(crate) async fn create(world: &World) -> Result<(), Error> {
             let call = process.invoke(Operation::SetLimit(recorded(rule)));
             let result = super::convert::set_limit(&client, &recorded(rule))
                 .await
-                .map(|_| Answer::Done);
+                .map(|()| Answer::Done);
             if world.settle(OperationKind::SetLimit, call, None, result) {
                 break;
             }

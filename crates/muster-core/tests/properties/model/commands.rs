@@ -248,12 +248,8 @@ impl Model {
                     |limiter: &super::Limiter| *shared && limiter.shared && self.rule_for(limiter).is_some();
                 let open =
                     |limiter: &super::Limiter| limiter.is_key(key) && (limiter.tenant == *tenant || is_shared(limiter));
-                self.throttled = self
-                    .throttled
-                    .iter()
-                    .filter(|(limiter, _)| !open(limiter))
-                    .cloned()
-                    .collect();
+                let closed = self.throttled.iter().filter(|(limiter, _)| !open(limiter));
+                self.throttled = closed.cloned().collect();
                 expect(*reply == Reply::Done, "Done", reply)
             }
             Command::ReleaseOrder { tenant, queue, key } => {
