@@ -367,7 +367,11 @@ fn request(log: &mut Log, n: u64) {
         request: RequestId(n.into()),
         fingerprint: n,
         proposed_after: log.index,
-        command: Box::new(Command::OpenKey { tenant, key }),
+        command: Box::new(Command::OpenKey {
+            tenant,
+            key,
+            shared: false,
+        }),
     });
 }
 
@@ -424,7 +428,6 @@ fn workflow(log: &mut Log, n: u64) {
         let parents = (0..position).map(|position| Parent {
             position,
             need: Need::Succeeded,
-            shared: false,
         });
         job.extras.get_or_insert_default().member = Some(Box::new(WorkflowJob {
             workflow: template.id,
