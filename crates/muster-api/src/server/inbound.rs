@@ -18,7 +18,7 @@ use tonic::codegen::{Service, http};
 use crate::server::status::to_status;
 
 /// The methods outside `JobService` whose requests carry jobs, job templates or the payload of new jobs.
-const METHODS_WITH_JOBS: [&str; 9] = [
+const METHODS_WITH_JOBS: [&str; 10] = [
     "CopyJob",
     "CreateSchedule",
     "ExtendBatch",
@@ -27,6 +27,7 @@ const METHODS_WITH_JOBS: [&str; 9] = [
     "PublishEvent",
     "RunWorkflow",
     "SetEventRule",
+    "StoreRecords",
     "UpdateSchedule",
 ];
 
