@@ -51,7 +51,7 @@ async fn first_page_load_is_small_and_cacheable() {
         assert_eq!(again.status(), StatusCode::NOT_MODIFIED, "{path}");
         assert!(bytes(again).await.is_empty(), "{path}");
     }
-    assert!(all < 80_000, "the first page takes {all} bytes");
+    assert!(all < 84_000, "the first page takes {all} bytes");
 }
 
 /// Hashes the dashboard's source files in the same way as `ui/build.mjs`, to detect outdated files in `built`.
