@@ -239,6 +239,7 @@ async fn set_all_options(client: Client) -> Result<(), Box<dyn Error>> {
         .idempotency_key("key")
         .max_attempts(2)
         .max_crashes(2)
+        .fail_on_timeout(true)
         .backoff(Backoff::Fixed(base))
         .attempt_timeout(cap)
         .heartbeat_timeout(base)

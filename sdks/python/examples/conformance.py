@@ -266,7 +266,7 @@ def options() -> None:
     every_job: list[muster.Options] = [
         {"key": "key", "tenant": "acme", "queue": "mail", "version": 2, "priority": "high", "delay": 1},
         {"run_at": datetime(2030, 1, 1, tzinfo=timezone.utc), "max_attempts": 2, "max_crashes": 2},
-        {"timeout": 60, "heartbeat_timeout": 10, "expires_in": 600, "deadline": 900},
+        {"timeout": 60, "fail_on_timeout": True, "heartbeat_timeout": 10, "expires_in": 600, "deadline": 900},
         {"labels": {"gpu": "yes"}, "preferred_labels": {"zone": "a"}, "slots": 2},
         {"metadata": {"source": "test"}, "tags": ["tag"], "limit_keys": {"service": 2}, "cost": 2},
         {"ordering_key": "order", "strict_order": True, "on_cancel": noop.prepare(), "batch": uuid.uuid4()},

@@ -351,6 +351,8 @@ async fn check_single_tenant_role(
     (name, key): (&str, &str),
     foreign: &str,
 ) {
+    // A setting by pattern also covers future tenants, so it needs the right in all of them.
+    let has = has && !path.ends_with("ByPattern");
     for tenant in ["shop", "docs"] {
         let response = call(channel, path, key, tenant, Vec::new()).await;
         match expected(right, has, tenant) {

@@ -70,6 +70,7 @@ async function enqueueWithAllOptions(): Promise<void> {
       key: "key",
       maxAttempts: 2,
       maxCrashes: 2,
+      failOnTimeout: true,
       timeout: "1m",
       heartbeatTimeout: "10s",
       expiresIn: "1h",
