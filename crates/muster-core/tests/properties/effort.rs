@@ -62,7 +62,7 @@ impl Effort {
 fn random_histories_are_not_idle() {
     let mut runner = TestRunner::deterministic();
     let mut counts: BTreeMap<String, u32> = BTreeMap::new();
-    for round in 0..100 {
+    for round in 0..160 {
         let script = script::script().new_tree(&mut runner).expect("a script").current();
         let effort = Run::new(LEVEL_MAX)
             .expect("an empty core")

@@ -177,14 +177,14 @@ proptest! {
         bench.assert_ten_starts_per_weight(&weights);
     }
 
-    /// A slot becomes free long after each token, and the workers' own order would never serve tenant 0.
+    /// Every second free slot has a token, which has long been waiting. The others go to tenant 0's unlimited jobs.
     #[test]
     fn tenants_share_tokens_by_weight_while_the_workers_are_busy(weights in vec(1..5u32, 2..5)) {
-        let mut bench = Bench::new(&weights, Some(RateLimit { period: 10_000, ..RATE }), 0);
+        let mut bench = Bench::new(&weights, Some(RateLimit { period: 17_000, ..RATE }), 0);
         (0..weights.len()).for_each(|number| bench.enqueue(number, "mail", 100));
         bench.enqueue(0, "other", 500);
         bench.starts.clear();
-        for _ in 0..10 * weights.iter().sum::<u32>() {
+        for _ in 0..20 * weights.iter().sum::<u32>() {
             for _ in 0..3 {
                 bench.now += 500;
                 bench.report(Vec::new());
