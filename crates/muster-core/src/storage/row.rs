@@ -678,7 +678,9 @@ pub struct ReservedStart {
     pub tenant: TenantId,
     /// The number of reserved tokens.
     pub cost: u32,
-    /// When the reservation expires.
+    /// When the start was reserved.
+    pub since: Timestamp,
+    /// When the reservation expires, unless it is renewed.
     pub until: Timestamp,
 }
 

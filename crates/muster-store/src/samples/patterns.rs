@@ -64,6 +64,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
             reserved: Some(ReservedStart {
                 tenant: TenantId(4),
                 cost: 8,
+                since: 1,
                 until: 9,
             }),
             reserves_from: 10,

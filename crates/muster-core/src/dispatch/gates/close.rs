@@ -197,9 +197,6 @@ impl Core {
                 let order = &mut gate.sharing_mut().order;
                 (order.timer, order.skips) = (0, has_waited);
             }
-            if gate.sharing().order.reserved.is_some_and(|start| start.until <= now) {
-                gate.end_reservation(now);
-            }
             if gate.shut_until <= now {
                 gate.clear_shut();
             }
@@ -210,6 +207,7 @@ impl Core {
         if self.dispatch.gates[number].is_member() {
             self.review_idle_member(number);
         }
+        self.review_reservation(number);
         self.drop_gate_if_unused(number);
         true
     }

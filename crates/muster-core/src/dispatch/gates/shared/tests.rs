@@ -1,6 +1,6 @@
 //! Tests of shared limits. The property tests cover their exactness and the tenants' shares.
 
-use super::reserve::RESERVATION_MAX;
+use super::reserve::{RESERVATION_TERM, TAKEOVER_AGE};
 use super::serve::SLOT_WAIT;
 use crate::testing::*;
 use crate::*;
@@ -24,6 +24,13 @@ fn with_rule(rule: LimitRule) -> Harness {
     set(&mut bed, rule);
     bed.open(1, 100);
     bed
+}
+
+/// Returns a job that does not time out.
+fn job(id: u128) -> JobSpec {
+    let mut spec = testing::job(id);
+    spec.options.attempt_timeout = 0;
+    spec
 }
 
 fn limited(id: u128, tenant: &str) -> JobSpec {
@@ -115,10 +122,50 @@ fn tenant_with_a_busy_worker_keeps_its_turn() {
 #[test]
 fn reservation_expires_and_leaves_the_rest_of_the_limit_to_others() {
     let mut bed = with_reservation();
-    assert_eq!((bed.tick(), bed.started()), (RESERVATION_MAX, vec![4]));
+    assert_eq!((bed.tick(), bed.started()), (RESERVATION_TERM, vec![4]));
     let mut bed = with_reservation();
     set(&mut bed, shared("*", None, 2));
     assert_eq!(bed.started(), [4]);
+}
+
+#[test]
+fn reservation_lasts_while_the_worker_is_busy_and_others_can_continue() {
+    for is_suspended in [false, true] {
+        let mut bed = with_reservation();
+        set(&mut bed, shared("*", None, 2));
+        assert_eq!(bed.started(), [4]);
+        assert!(!starts(&mut bed, 5, "c-2"));
+        assert_eq!((bed.tick(), bed.started()), (RESERVATION_TERM, vec![]));
+        if is_suspended {
+            bed.suspend("c-1");
+            assert_eq!((bed.tick(), bed.started()), (RESERVATION_TERM, vec![5]));
+        } else {
+            bed.report(2, vec![], 2);
+            assert_eq!(bed.started(), [2]);
+        }
+    }
+}
+
+#[test]
+fn old_reservation_is_taken_over_by_another_tenant() {
+    let mut bed = with_reservation();
+    set(&mut bed, shared("*", None, 2));
+    assert_eq!(bed.started(), [4]);
+    bed.now += TAKEOVER_AGE;
+    bed.one(Command::Tick);
+    let mut busy = hello(3, bed.index);
+    busy.class.kinds[0].kind = "scan".into();
+    bed.one(Command::OpenSession(Box::new(busy)));
+    bed.report(3, vec![], 1);
+    for spec in [limited(5, "other"), job(6)] {
+        let kind = "scan".into();
+        bed.enqueue(JobSpec { kind, ..spec });
+    }
+    assert!(bed.started() == [6] && !starts(&mut bed, 7, "c-2"));
+    bed.end(4, succeeded());
+    assert_eq!((bed.tick(), bed.started()), (SLOT_WAIT, vec![7]));
+    bed.report(3, vec![], 2);
+    assert_eq!(bed.started(), [5]);
 }
 
 #[test]
