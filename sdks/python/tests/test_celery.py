@@ -57,7 +57,14 @@ def test_task_is_one_job_with_its_result(site):
     assert site.app.AsyncResult(result.id).state == "PENDING"
 
 
+def test_autoscaler_starts_a_process_for_a_task_that_needs_confirmation(cluster, site, queue):
+    cluster.cli("queue", "set", queue, "--fail-on-timeout", "true", "--tenant", "celery")
+    with site.worker("--queues", queue, "--autoscale=2,0"):
+        assert site.add.apply_async((1, 2), queue=queue).get(**WAIT) == 3
+
+
 def test_success_is_reported_once(site, queue):
+    (site.directory / "calls").unlink(missing_ok=True)
     with site.worker("--queues", queue, "--concurrency=1", "--include=celery_call_log") as worker:
         assert site.add.apply_async((1, 2), queue=queue).get(**WAIT) == 3
         # The worker sends its outstanding reports before it exits.

@@ -102,7 +102,9 @@ class Admission:
         # A healthy job may queue inside Celery, unless it could take the slot of a suspect that is being confirmed.
         if not lease.job.suspect and not self._confirming:
             return True
-        slots: int = self._worker.pool.num_processes
+        # An autoscaler adds processes only for the tasks that Celery has received.
+        autoscaler = getattr(self._worker.controller, "autoscaler", None)
+        slots: int = autoscaler.max_concurrency if autoscaler else self._worker.pool.num_processes
         return sum(not other.custom_strategy for other in list(self._admitted)) < slots
 
     def _confirm(self, lease: Lease) -> None:
