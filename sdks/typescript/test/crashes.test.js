@@ -83,9 +83,9 @@ describe("crashes", { concurrency: 4 }, () => {
       startWorkers(t, kind, suffix && { ISOLATE: "1" });
       const { state, failOnTimeout, history } = await job.wait(WAIT);
       assert.deepEqual([state, failOnTimeout], ["dead", true]);
-      // A worker reports a blocked process as crashed, shortly before the timeout.
+      // A worker reports a blocked process shortly before the timeout, which counts as a failure.
       const ends = history.map(({ end }) => end).filter((end) => end !== "handedBack");
-      assert.match(ends.join(), /^(timedOut|crashed)$/);
+      assert.match(ends.join(), /^(timedOut|failed)$/);
     });
   }
 

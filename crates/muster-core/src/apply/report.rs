@@ -157,10 +157,10 @@ fn visibility_error() -> JobError {
 }
 
 impl Job {
-    /// Returns whether the latest attempt is in the second half of its timeout, and at most 2.5 seconds remain.
+    /// Returns whether the running attempt is in the second half of its timeout, and at most 2.5 seconds remain.
     fn is_about_to_time_out(&self, now: Timestamp) -> bool {
-        let timeout = self.spec.options.attempt_timeout;
-        timeout != 0 && now.saturating_sub(self.started_at) >= timeout - (timeout / 2).min(2_500)
+        let deadline = self.run.as_ref().map_or(0, |run| run.deadline);
+        deadline != 0 && deadline.saturating_sub(now) <= (self.spec.options.attempt_timeout / 2).min(2_500)
     }
 }
 
@@ -305,10 +305,21 @@ impl Core {
         {
             ending = Ending::Snoozed(0, error.clone());
         }
-        if let Ending::Failed { retryable, .. } = &mut ending
-            && reported.is_none()
-        {
-            *retryable &= !self.jobs[number].spec.options.fail_on_timeout;
+        let job = &self.jobs[number];
+        let fails_on_timeout = job.spec.options.fail_on_timeout;
+        match &mut ending {
+            Ending::Failed { retryable, .. } if reported.is_none() => *retryable &= !fails_on_timeout,
+            // A worker reports a handler that blocks its process as crashed, shortly before the attempt would time out.
+            Ending::Crashed(Crash::ProcessLost(error))
+                if fails_on_timeout && job.is_about_to_time_out(self.meta.now) =>
+            {
+                ending = Ending::Failed {
+                    error: error.clone(),
+                    retryable: false,
+                    retry_after: 0,
+                };
+            }
+            _ => {}
         }
         let tenant = self.tenant_of_job(number);
         let learn = matches!(
@@ -331,6 +342,9 @@ impl Core {
             self.count_for_rollout(number, end);
         }
         let sole_worker = self.record_attempt(number, end, error, matches!(ending, Ending::Succeeded(_)));
+        if fails_on_timeout {
+            self.forget_confirmation(number);
+        }
         self.stop_attempt(number, learn);
         if let (Some((lease, digest)), false) = (reported, matches!(ending, Ending::Succeeded(_))) {
             let rare = self.jobs[number].rare();
@@ -421,9 +435,7 @@ impl Core {
         let job = &mut self.jobs[number];
         job.crashes = job.crashes.saturating_add(1);
         let crashes = job.crashes;
-        // A worker reports a handler that blocks its process as crashed, shortly before the attempt would time out.
-        let is_timeout = matches!(crash, Crash::ProcessLost(_)) && job.is_about_to_time_out(self.meta.now);
-        let exhausted = crashes >= job.spec.options.max_crashes || (is_timeout && job.spec.options.fail_on_timeout);
+        let exhausted = crashes >= job.spec.options.max_crashes;
         let lane = job.lane;
         // The first crash may be the machine's fault, so only later ones delay the job.
         let wait = if crashes == 1 { 0 } else { self.backoff(number, crashes) };

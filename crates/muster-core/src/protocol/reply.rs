@@ -641,7 +641,7 @@ pub struct Assignment {
     pub suspensions: u32,
     /// For a workflow job, the outcomes of its dependencies.
     pub parents: Vec<ParentEnd>,
-    /// The precaution that the worker must take before it runs the job. `None` unless the job is suspected of crashing
+    /// The precaution that the worker must take before it runs the job. `None` unless the job has `fail_on_timeout` or is suspected of crashing
     /// workers.
     pub precaution: Option<Precaution>,
     /// The state of the job's durable function, apart from its steps.

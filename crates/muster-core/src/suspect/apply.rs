@@ -14,17 +14,15 @@ impl Job {
         self.rare.as_ref()?.suspect
     }
 
-    /// Returns how the worker must guard against a crash in the job's current or next attempt, or `None` if the job is
-    /// not suspected of crashing workers.
+    /// Returns the precaution that the worker must take in the job's current or next attempt, if any.
     pub(crate) fn precaution(&self) -> Option<Precaution> {
-        Some(self.suspect()?.precaution(&self.spec, self.crashes))
+        Precaution::of(self.suspect(), &self.spec, self.crashes)
     }
 
-    /// Returns whether the job is suspected of crashing workers and is leased to a worker that has not yet confirmed
-    /// starting it.
+    /// Returns whether the job is leased to a worker that has yet to confirm its start.
     fn is_unconfirmed(&self) -> bool {
-        let both = self.suspect().zip(self.run.as_ref());
-        both.is_some_and(|(suspect, run)| suspect.confirmed != Some(run.lease))
+        let confirmed = self.suspect().and_then(|suspect| suspect.confirmed);
+        self.precaution().is_some() && self.run.as_ref().is_some_and(|run| confirmed != Some(run.lease))
     }
 }
 
@@ -36,6 +34,15 @@ impl Core {
             let suspect = self.jobs[number].rare().suspect.get_or_insert_default();
             suspect.worker_lost |= worker_lost;
             self.effects.note(Effect::Suspected, suspect.worker_lost.into(), 0);
+        }
+    }
+
+    /// Removes the confirmation of a finishing attempt of a job with `fail_on_timeout`, so that it does not make the job a
+    /// suspect. A crash of the handler's process marks the job again.
+    pub(crate) fn forget_confirmation(&mut self, number: JobRef) {
+        let job = &mut self.jobs[number];
+        if job.suspect().is_some_and(|suspect| !suspect.worker_lost) && !job.is_unconfirmed() {
+            job.rare().suspect = None;
         }
     }
 

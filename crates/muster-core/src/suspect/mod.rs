@@ -2,7 +2,8 @@
 //!
 //! When a worker is lost, the cluster cannot tell which of its jobs was responsible, so all of them are charged a crash
 //! and become suspects. A suspect is charged again only if its worker confirmed that it had started, and it runs in
-//! isolation when one more crash would make it dead. Other jobs need no confirmation and store nothing.
+//! isolation when one more crash would make it dead. A job with `fail_on_timeout` is confirmed too, so
+//! that time in a worker's buffer cannot make it dead. Other jobs need no confirmation and store nothing.
 
 mod apply;
 #[cfg(test)]
@@ -35,22 +36,25 @@ pub enum Precaution {
     Alone,
 }
 
-impl Suspect {
-    /// Returns how far the worker must isolate the next attempt of a job that has crashed `crashes` times.
-    pub(crate) fn precaution(self, spec: &JobSpec, crashes: u32) -> Precaution {
+impl Precaution {
+    /// Returns the precaution for an attempt of a job that has crashed `crashes` times, or `None` if it needs none.
+    pub(crate) fn of(suspect: Option<Suspect>, spec: &JobSpec, crashes: u32) -> Option<Self> {
+        if spec.options.fail_on_timeout && crashes == 0 {
+            return Some(Self::Confirm);
+        }
         let is_last_crash = crashes.saturating_add(1) >= spec.options.max_crashes;
-        match (is_last_crash, self.worker_lost) {
-            (false, _) => Precaution::Confirm,
-            (true, false) => Precaution::OwnProcess,
-            (true, true) => Precaution::Alone,
+        match suspect {
+            Some(suspect) if is_last_crash && suspect.worker_lost => Some(Self::Alone),
+            Some(_) if is_last_crash => Some(Self::OwnProcess),
+            Some(_) => Some(Self::Confirm),
+            None => spec.options.fail_on_timeout.then_some(Self::Confirm),
         }
     }
 }
 
 impl JobRow {
-    /// Returns how the worker must guard against a crash in the job's current or next attempt, or `None` if the job is
-    /// not suspected of crashing workers.
+    /// Returns the precaution that the worker must take in the job's current or next attempt, if any.
     pub fn precaution(&self) -> Option<Precaution> {
-        Some(self.suspect?.precaution(&self.spec, self.crashes))
+        Precaution::of(self.suspect, &self.spec, self.crashes)
     }
 }

@@ -281,3 +281,38 @@ fn the_previous_level_has_no_suspects() {
     assert_eq!(precautions(&bed, 2), [None]);
     assert!(matches!(confirm(&mut bed, 1), Reply::Refused(_)));
 }
+
+#[test]
+fn time_before_the_start_does_not_count_for_fail_on_timeout() {
+    let mut bed = Harness::new();
+    let mut spec = job(1);
+    (
+        spec.options.attempt_timeout,
+        spec.options.fail_on_timeout,
+        spec.options.max_crashes,
+    ) = (4_000, true, 1);
+    connect(&mut bed, 1, true);
+    bed.enqueue(spec);
+    assert_eq!(bed.tick(), 4_000);
+    assert_eq!(bed.row(1).attempts, 1, "the unconfirmed attempt does not count");
+    bed.now += 1_900;
+    confirm(&mut bed, 1);
+    assert_eq!(precautions(&bed, 1), [Some(Precaution::Confirm)]);
+    assert_eq!((bed.tick(), bed.ended(1).state), (4_000, JobState::Dead));
+}
+
+#[test]
+fn confirmation_for_fail_on_timeout_makes_no_suspect_and_restarts_the_timeout() {
+    let mut bed = Harness::new();
+    let mut spec = job(1);
+    (spec.options.attempt_timeout, spec.options.fail_on_timeout) = (10_000, true);
+    connect(&mut bed, 1, true);
+    bed.enqueue(spec);
+    confirm(&mut bed, 1);
+    bed.end(1, AttemptOutcome::Preempted);
+    assert_eq!((bed.state(1), bed.row(1).suspect), (Some(JobState::Running), None));
+    bed.now += 9_000;
+    confirm(&mut bed, 1);
+    bed.end(1, process_crashed());
+    assert_eq!((bed.state(1), bed.row(1).crashes), (Some(JobState::Running), 1));
+}
