@@ -168,6 +168,23 @@ async fn mass_cancellation_is_undone_by_its_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn undoing_a_cancellation_reports_the_jobs_that_are_still_stopping() {
+    let service = Service::start(1).await;
+    service.enqueue([customer(0)], Enqueue::new()).await;
+    assert_eq!(service.fetch().await.len(), 1);
+    service.run("job cancel --kind mail --tenants customer-*").await;
+    let undo = "job redrive --state cancelled --kind mail --tenants customer-* --timeout 3s";
+    let words: Vec<&str> = undo.split(' ').collect();
+    let output = muster(&words, &[("MUSTER_ADDRESS", &service.node.0)])
+        .await
+        .assert_success();
+    assert!(
+        output.stderr.contains("1 cancelled job(s) are still running"),
+        "{output:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ordering_keys_are_released_in_bulk_and_an_alert_names_their_tenants() {
     let service = Service::start(3).await;
     let rule = json!({ "name": "dead", "deadJobs": 1, "tenants": "customer-*" });

@@ -137,7 +137,9 @@ pub(crate) async fn run(run: &Run, args: CancelArgs) -> Result<(), Failure> {
             } else {
                 " and all later cancellations"
             };
-            run.output.remark(&format!("to undo this{scope}: {command}"));
+            run.output.remark(&format!(
+                "to undo this{scope} while the cancelled jobs are retained: {command}"
+            ));
         }
     } else if result.is_ok() && args.tenants.get().is_none() {
         let filter = ListJobs {

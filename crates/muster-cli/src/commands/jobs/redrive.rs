@@ -1,16 +1,21 @@
 //! `muster job redrive …`: runs dead, cancelled or expired jobs again as new jobs, selected by id or filter.
 
 use std::fmt::Write as _;
+use std::time::{Duration, Instant};
 
-use muster_client::{JobId, JobState, ListJobs, NewRedrive};
+use muster_client::{Client, JobId, JobSearch, JobState, ListJobs, NewRedrive};
 use serde_json::json;
 
 use crate::commands::jobs::Dead;
-use crate::commands::{Run, dead, names};
+use crate::commands::{Run, across, dead, names};
 use crate::exit;
 use crate::failure::Failure;
 use crate::output::human;
 use crate::views::jobs;
+
+const ACTION: &str = "redrive jobs by filter";
+/// The interval at which a redrive checks whether cancelled jobs have stopped.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) async fn run(run: &Run, which: Dead) -> Result<(), Failure> {
     match which.id {
@@ -46,12 +51,14 @@ async fn by_id(run: &Run, id: JobId, which: &Dead) -> Result<(), Failure> {
 /// Starts a redrive of the jobs that match the filter, and waits for the result. Unlike `muster dead redrive`, it gives
 /// up if the redrive is blocked, for example by a quota, for the whole of `--timeout`.
 async fn by_filter(run: &Run, which: Dead) -> Result<(), Failure> {
-    const ACTION: &str = "redrive jobs by filter";
     let failed = |error| Failure::new(ACTION, error).if_unknown("it is safe to retry the command");
     let (mut jobs, tenants) = (which.filter.search(), which.tenants.get());
     which.finished.restrict(&mut jobs);
     if jobs.states.is_empty() {
         jobs.states = vec![JobState::Dead];
+    }
+    if jobs.states.contains(&JobState::Cancelled) && jobs.ended_before.is_none() && !which.dry_run {
+        await_stopping_jobs(run, &jobs, tenants).await?;
     }
     let named = ListJobs {
         queue: jobs.queue.clone(),
@@ -118,4 +125,46 @@ async fn by_filter(run: &Run, which: Dead) -> Result<(), Failure> {
         names::suggest_similar(run, &named).await;
     }
     blocked.map_or(Ok(()), |why| Err(Failure::local(ACTION, why, exit::FAILED)))
+}
+
+/// Waits until the matching jobs that were cancelled while running have stopped. A redrive would otherwise miss them, and
+/// put the later jobs of their ordering keys first.
+async fn await_stopping_jobs(run: &Run, jobs: &JobSearch, tenants: Option<&str>) -> Result<(), Failure> {
+    let until = Instant::now() + run.global.deadline();
+    let wait = async |client: Client| loop {
+        let stopping = count_stopping_jobs(&client, jobs).await?;
+        if stopping == 0 || Instant::now() >= until {
+            return Ok(stopping);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    };
+    let stopping = match tenants {
+        Some(pattern) => {
+            let mut results = across::each(run, ACTION, pattern, wait).await?;
+            results.check(ACTION)?;
+            results.sum(|jobs| *jobs)
+        }
+        None => (wait(run.client.clone()).await).map_err(|error| Failure::new(ACTION, error))?,
+    };
+    if stopping > 0 {
+        run.output.remark(&format!(
+            "warning: {} cancelled job(s) are still running and are not redriven; a later redrive puts them after the \
+             other jobs of their ordering keys",
+            human::count(stopping)
+        ));
+    }
+    Ok(())
+}
+
+async fn count_stopping_jobs(client: &Client, jobs: &JobSearch) -> muster_client::Result<u64> {
+    let (mut search, mut count) = (jobs.clone(), 0);
+    (search.states, search.ended_from, search.group) = (vec![JobState::Running], None, None);
+    loop {
+        let page = client.search(&search).await?;
+        count += page.jobs.iter().filter(|job| job.cancel_asked).count() as u64;
+        if page.next.is_none() {
+            return Ok(count);
+        }
+        search.page = page.next;
+    }
 }
