@@ -81,7 +81,7 @@ impl Api {
         request: v1::SetAlertRuleRequest,
     ) -> Result<v1::SetAlertRuleResponse, Error> {
         let rule = request.rule.unwrap_or_default();
-        if rule.notify.iter().any(|destination| !destination.webhook.is_empty()) {
+        if rule.tenants.is_some() || rule.notify.iter().any(|destination| !destination.webhook.is_empty()) {
             self.linearize(caller.deadline).await?;
         }
         let webhooks = self.accepted_webhooks(&caller.tenant, &rule);

@@ -96,6 +96,7 @@ impl Api {
         if let Some(pattern) = pattern {
             // All redrives by pattern share one limit, which a single tenant must not be able to reach.
             caller.access.check_all(Right::Operate)?;
+            self.linearize(caller.deadline).await?;
             let tenants = self
                 .select_tenants(&caller, "tenants", &pattern, Right::Operate)
                 .await?;

@@ -16,7 +16,8 @@ use crate::validate;
 
 impl Api {
     /// Returns the tenants that match a pattern, ignoring those in which the caller has no role. Fails if there are
-    /// none, or if the caller lacks `right` in one of them. Errors name the pattern as `field`.
+    /// none, or if a change would need `right` in one where the caller lacks it. Errors name the pattern as `field`. The
+    /// caller decides how fresh this node's state must be.
     pub(crate) async fn select_tenants(
         &self,
         caller: &Caller,
@@ -27,9 +28,11 @@ impl Api {
         let pattern = validate::tenant_pattern(field, pattern)?;
         self.require_feature(Feature::TenantPatterns, field, caller.deadline)
             .await?;
-        self.linearize(caller.deadline).await?;
         let mut tenants = self.raft().read(|core| core.tenants_matching(&pattern));
-        tenants.retain(|tenant| caller.access.has_role(*tenant));
+        tenants.retain(|tenant| match right {
+            Right::Read => caller.access.may(right, *tenant),
+            _ => caller.access.has_role(*tenant),
+        });
         if let Some(tenant) = tenants.iter().find(|tenant| !caller.access.may(right, **tenant)) {
             caller.access.check(right, &self.tenant_name(*tenant).into())?;
         }
