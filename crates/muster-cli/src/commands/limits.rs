@@ -172,10 +172,15 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 .open_limit_key(&key)
                 .await
                 .map_err(|error| retryable_failure(format!("open limit key {key:?}"), error))?;
-            run.output.text(
-                json!({ "key": key, "open": true }),
-                &format!("limit key {key} is no longer throttled"),
-            );
+            let shared = run.client.explain_shared_limits(LimitLevel::Key, &key).await;
+            let is_throttled = |limiter: &LimiterInfo| limiter.state == LimiterState::Throttled;
+            let is_closed = shared.is_ok_and(|shared| shared.iter().any(is_throttled));
+            let text = if is_closed {
+                format!("the shared limit of key {key} is still throttled; opening it needs a role for all tenants")
+            } else {
+                format!("limit key {key} is no longer throttled")
+            };
+            run.output.text(json!({ "key": key, "open": !is_closed }), &text);
             let limiter = run.client.explain_limit(LimitLevel::Key, &key).await;
             if limiter.is_ok_and(|limiter| limiter.running + limiter.waiting == 0) {
                 run.output
@@ -195,6 +200,10 @@ async fn set(run: &Run, what: What, given: Limits) -> Result<(), Failure> {
     });
     limit.concurrency = given.concurrency.unwrap_or(0);
     limit.note = given.note;
+    if limit.rate.is_none() && limit.concurrency == 0 && !given.unlimited {
+        run.output
+            .remark("warning: without --rate or --concurrency, the matching names are unlimited");
+    }
     let action = format!("set the limit of {}", limits::selector(&limit.selector));
     if is_shared {
         return set_shared(run, &limit)

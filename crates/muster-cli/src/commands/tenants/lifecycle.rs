@@ -28,6 +28,15 @@ fn print_tenant(run: &Run, action: &str, done: Result<TenantInfo, Error>) -> Res
 
 pub(crate) async fn purge(run: &Run, name: &str, yes: bool) -> Result<(), Failure> {
     let action = format!("purge tenant {name:?}");
+    // The warning is optional, so a failure of this call does not matter.
+    for (key, provisioning) in run.client.keys_with_provisioning(true).await.unwrap_or_default() {
+        if provisioning.is_some_and(|provisioning| provisioning.template == name) {
+            run.output.remark(&format!(
+                "warning: tenant {name} is the template of the provisioning key {}, which cannot create tenants without it",
+                key.id
+            ));
+        }
+    }
     if !yes {
         confirm(&action, name)?;
     }

@@ -386,7 +386,7 @@ fn share(share: TenantShare) -> String {
         _ => String::new(),
     };
     let before = match (share.tenants, share.before) {
-        (0 | 1, _) => "no competing tenants".to_owned(),
+        (0 | 1, _) => "no other tenant is waiting for these workers".to_owned(),
         (tenants, Some(before)) => format!(
             "{} of {} tenants are ahead of this one",
             human::count(before),
