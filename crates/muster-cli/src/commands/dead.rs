@@ -201,7 +201,7 @@ async fn redrive(run: &Run, args: Redrive) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Counts the finished jobs that match a filter, in the command's tenant or in those that match a pattern.
+/// Counts the finished jobs that match a filter, in the command's tenant or in the tenants that match a pattern.
 pub(super) async fn count_jobs(run: &Run, jobs: &JobSearch, tenants: Option<&str>) -> Result<across::Count, Failure> {
     let count = async |client: Client| client.count_history(jobs).await;
     across::count(run, "count the jobs to redrive", tenants, count).await

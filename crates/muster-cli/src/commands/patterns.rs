@@ -59,7 +59,7 @@ async fn applying_to(run: &Run, level: LimitLevel, name: &str) -> Vec<PatternSet
     all
 }
 
-/// Reports that a tenant has ended its own pause of a queue or kind, and whether a pattern still pauses it.
+/// Reports that a tenant has lifted its own pause of a queue or kind, and whether a pattern still pauses it.
 pub(super) async fn report_resumed(run: &Run, level: LimitLevel, name: &str) {
     let settings = applying_to(run, level, name).await;
     let pause = settings.iter().find(|settings| settings.paused_at.is_some());

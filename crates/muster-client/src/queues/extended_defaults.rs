@@ -1,4 +1,4 @@
-//! All default job options of a queue or kind, including those that the exhaustive [`JobDefaults`] cannot hold.
+//! All default job options of a queue or kind, including the options that the exhaustive [`JobDefaults`] cannot hold.
 
 use muster_proto::v1;
 use muster_proto::v1::kind_service_client::KindServiceClient;

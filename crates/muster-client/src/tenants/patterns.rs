@@ -75,7 +75,7 @@ impl Client {
         Ok(ExtendedDefaults::from_proto(response.await?.defaults))
     }
 
-    /// Lists the settings of all patterns. A caller that may not read all tenants receives only those that apply to the
+    /// Lists the settings of all patterns. A caller that may not read all tenants receives only the settings that apply to the
     /// client's tenant.
     pub async fn pattern_settings(&self) -> Result<Vec<PatternSettings>> {
         let request = v1::ListPatternSettingsRequest {};

@@ -97,7 +97,7 @@ impl Core {
         matching.map(|(_, tenant)| tenant.row.id).collect()
     }
 
-    /// Returns the settings of all tenant patterns, or of those that a tenant matches.
+    /// Returns the settings of all tenant patterns, or of the patterns that a tenant matches.
     pub fn pattern_settings(&self, tenant: Option<TenantId>) -> impl Iterator<Item = &PatternRow> {
         let matches =
             move |row: &&PatternRow| tenant.is_none_or(|id| self.is_in_pattern(TenantRef::of(id), &row.tenants));

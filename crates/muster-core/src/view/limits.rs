@@ -99,7 +99,7 @@ impl Core {
         Some(self.limiter_view(self.gate_of_name(level, tenant, name)?, limit))
     }
 
-    /// Returns the state of the shared limiters of a queue, kind or limit key. With a tenant, returns only those that
+    /// Returns the state of the shared limiters of a queue, kind or limit key. With a tenant, returns only the limiters that
     /// apply to it, counts only its jobs, and lists up to `limit` of them.
     pub fn shared_limiters(
         &self,

@@ -170,7 +170,7 @@ impl Model {
         all.filter(|limiter| limiter.shared).collect()
     }
 
-    /// Returns whether a shared limiter may be keeping its turn for an available job that no worker has room for,
+    /// Returns whether a shared limiter may be keeping its turn for an available job for which no worker has free slots,
     /// or has reserved a start.
     fn may_wait_for_slot(&self, limiter: &Limiter) -> bool {
         let has_no_slot = |job: &Job| {

@@ -126,7 +126,7 @@ impl Core {
         [BY_RUNNING, BY_TOKENS].map(|by| queue[by].first().is_none_or(|first| ranks[by] <= *first))
     }
 
-    /// Returns the member that a limiter serves next. If the rule has both a rate and a concurrency, the one that admits
+    /// Returns the member that a limiter serves next. If the rule has both a rate and a concurrency, the limit that admits
     /// fewer starts decides the order.
     pub(super) fn first_member(&self, number: GateRef) -> Option<GateRef> {
         let limiter = &self.dispatch.gates[number];

@@ -28,7 +28,7 @@ impl Gates {
         !self.open.due.is_empty()
     }
 
-    /// Sets a due limiter aside until it changes or the next round of assignment begins.
+    /// Sets a due limiter aside until it changes or the next round of assignment starts.
     fn stall(&mut self, limiter: GateRef) {
         self.open
             .stalled
@@ -61,7 +61,7 @@ impl Dispatch {
         routes.map(|route| self.routes.get(*route))
     }
 
-    /// Returns whether a worker may have room for any available job under a limiter.
+    /// Returns whether a worker may have enough free slots for any available job under a limiter.
     fn has_free_slots_for(&self, limiter: GateRef) -> bool {
         self.waiting_routes(limiter).any(|route| {
             let has_room = |class: &ClassRef| self.classes[*class].most_free() >= u64::from(route.key.slots);
