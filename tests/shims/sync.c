@@ -3,6 +3,7 @@
  * SYNC_LOG    file to which a line is added for each sync: "ok KIND" or "failed KIND UNIX-TIME-IN-MS"
  * SYNC_FAIL   the kind of file whose next sync fails, "*" for any, or "#N" for the N-th sync of the process
  * SYNC_ARMED  nothing fails before this file exists; a failure removes it
+ * SYNC_DELAY  microseconds that are added to each sync
  *
  * A failure comes once. What follows succeeds, as with a kernel that has dropped the pages it could not write.
  */
@@ -78,6 +79,9 @@ static int fails(int fd) {
             close(out);
         }
     }
+    const char *delay = getenv("SYNC_DELAY");
+    if (delay)
+        usleep(atoi(delay));
     return hit;
 }
 

@@ -73,6 +73,12 @@ pub struct BenchArgs {
     /// Enable TLS and API keys on the cluster started by --spawn
     #[arg(long, requires = "spawn")]
     pub secure: bool,
+    /// Milliseconds to add each way between the nodes started by --spawn, 0-100
+    #[arg(long, value_name = "MILLISECONDS", requires = "spawn", value_parser = clap::value_parser!(u64).range(0..=100))]
+    pub peer_delay: Option<u64>,
+    /// Only run proxies to these loopback ports with this delay in milliseconds, and print their ports
+    #[arg(long, hide = true, num_args = 2..)]
+    pub delay_proxy: Vec<u16>,
     /// Number of nodes to start with --spawn, 1-7
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=7))]
     pub nodes: u32,

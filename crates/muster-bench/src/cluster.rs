@@ -13,6 +13,8 @@ use muster_net::ports::free_ports;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
+use crate::slow_network::SlowNetwork;
+
 /// The maximum time from starting the processes until a leader is elected.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const LOG_LINES: usize = 20;
@@ -41,6 +43,7 @@ pub struct Cluster {
     pub addresses: Vec<String>,
     /// The administrator's key, if the cluster requires authentication.
     key: Option<String>,
+    network: SlowNetwork,
     // The directory of the cluster's files. It is deleted on drop, after the nodes have been killed.
     dir: TempDir,
 }
@@ -60,6 +63,17 @@ impl Drop for Cluster {
 impl Cluster {
     /// Starts `count` nodes of `server` in a directory under `parent`, and waits until they have elected a leader.
     pub async fn start(server: Option<&Path>, count: u32, parent: &Path, setup: Setup) -> Result<Self> {
+        Self::start_with_delay(server, count, parent, setup, Duration::ZERO).await
+    }
+
+    /// Like [`Self::start`], but adds `delay` each way between the nodes.
+    pub async fn start_with_delay(
+        server: Option<&Path>,
+        count: u32,
+        parent: &Path,
+        setup: Setup,
+        delay: Duration,
+    ) -> Result<Self> {
         let server = match server {
             // Make the path absolute, because commands run in the cluster's directory. A bare name is looked up in
             // `PATH`.
@@ -78,6 +92,7 @@ impl Cluster {
             nodes: Vec::new(),
             addresses: Vec::new(),
             key: None,
+            network: SlowNetwork::new(delay),
             dir,
         };
         let scheme = if setup == Setup::Secure { "https" } else { "http" };
@@ -91,6 +106,12 @@ impl Cluster {
                 data.display()
             )?;
             cluster.addresses.push(format!("{scheme}://127.0.0.1:{api}"));
+        }
+        if !delay.is_zero() {
+            config.push_str("\n[dial]\n");
+            for (id, ports) in (1..).zip(ports.chunks_exact(3)) {
+                writeln!(config, "{id} = \"127.0.0.1:{}\"", cluster.network.route_to(ports[1])?)?;
+            }
         }
         match setup {
             Setup::Plain => {}

@@ -19,6 +19,7 @@ pub mod process;
 mod report;
 mod run;
 mod scenario;
+mod slow_network;
 
 pub use args::{BenchArgs, Scenario};
 pub use clock::Clock;
@@ -30,3 +31,4 @@ pub use probe::syncs_per_second;
 pub use report::{Figures, Operation, Report};
 pub use run::{measure, run};
 pub use scenario::random_bytes;
+pub use slow_network::SlowNetwork;

@@ -16,6 +16,7 @@ use crate::scenario::{
     Bench, batch, deep, drain, end_to_end, enqueue, history, idle, leader_kill, neighbour, noisy_tenant, outbox, read,
     start, upkeep, worker_kill,
 };
+use crate::slow_network::SlowNetwork;
 
 /// Runs the benchmark and prints the report to standard output.
 pub fn run(args: BenchArgs) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> {
@@ -26,6 +27,14 @@ pub fn run(args: BenchArgs) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> 
 async fn print(args: BenchArgs) -> Result<()> {
     if let Some(load) = args.noisy_load.clone() {
         return on_own_thread(move || async move { noisy_tenant::generate(&args.address, &load).await }).await;
+    }
+    if let Some((delay, ports)) = args.delay_proxy.split_first() {
+        let mut network = SlowNetwork::new(Duration::from_millis((*delay).into()));
+        for port in ports {
+            muster_print::line(network.route_to(*port)?);
+        }
+        muster_client::shutdown_signal().await;
+        return Ok(());
     }
     let (json, folder) = (args.json, args.report.clone());
     let report = measure(args).await?;
@@ -102,7 +111,8 @@ async fn set_up(args: &BenchArgs) -> Result<(Bench, Option<Cluster>, Report)> {
             (false, true) => Setup::Upkeep,
             (false, false) => Setup::Plain,
         };
-        Some(Cluster::start(args.server.as_deref(), args.nodes, &dir, setup).await?)
+        let delay = Duration::from_millis(args.peer_delay.unwrap_or(0));
+        Some(Cluster::start_with_delay(args.server.as_deref(), args.nodes, &dir, setup, delay).await?)
     } else {
         None
     };
