@@ -5,6 +5,7 @@ between 10 % and 90 % of the backlog, which excludes the worker's startup.
 """
 
 import argparse
+import itertools
 import statistics
 import sys
 import tempfile
@@ -13,12 +14,12 @@ from pathlib import Path
 from systems import System, fill, process, systems, wait_until_at_most
 
 
-def measure(system: System, jobs: int) -> float:
+def measure(system: System, jobs: int, tuned: bool) -> float:
     with tempfile.TemporaryDirectory(prefix="muster-bench-") as name, system.start(Path(name)) as broker:
         fill(system, broker, jobs)
         log = Path(name) / "worker.log"
         try:
-            with process(system.tuned_worker, log, broker.environment):
+            with process(system.tuned_worker if tuned else system.default_worker, log, broker.environment):
                 start, before = wait_until_at_most(jobs * 9 // 10, broker)
                 end, after = wait_until_at_most(jobs // 10, broker)
         except AssertionError:
@@ -34,8 +35,9 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--jobs", type=int, default=20_000, help="the size of the backlog")
     arguments = parser.parse_args()
-    for pair in systems(arguments.server, arguments.redis, synced=True):
-        rounds = [[measure(system, arguments.jobs) for system in pair] for _ in range(arguments.rounds)]
+    for pair, tuned in itertools.product(systems(arguments.server, arguments.redis, synced=True), (False, True)):
+        print("Tuned settings" if tuned else "Default settings")
+        rounds = [[measure(system, arguments.jobs, tuned) for system in pair] for _ in range(arguments.rounds)]
         medians = []
         for system, rates in zip(pair, zip(*rounds, strict=True), strict=True):
             medians.append(statistics.median(rates))

@@ -1,6 +1,7 @@
 //! Command-line arguments.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Parser;
 
@@ -40,6 +41,9 @@ pub struct Args {
     /// Jobs that are queued before they are drained, 1,000-200,000
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u64).range(1_000..=200_000))]
     pub queued: u64,
+    /// Milliseconds to add each way between the nodes of a system, 0-50
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=50))]
+    pub peer_delay: u64,
     /// Systems, in the order of the first round; default: all
     #[arg(long, value_enum, value_delimiter = ',')]
     pub only: Vec<Kind>,
@@ -57,6 +61,10 @@ pub const WORKERS: usize = 4;
 pub const SLOTS: usize = 64;
 
 impl Args {
+    pub fn delay(&self) -> Duration {
+        Duration::from_millis(self.peer_delay)
+    }
+
     pub fn systems(&self) -> Vec<Kind> {
         match self.only.is_empty() {
             true => Kind::ALL.to_vec(),
@@ -71,9 +79,9 @@ impl Args {
         vec![
             Load::Drain,
             Load::Paced(500),
+            Load::Enqueue(1),
             Load::EndToEnd(64),
             Load::EndToEnd(1_024),
-            Load::Enqueue(1),
             Load::Enqueue(64),
             Load::Enqueue(1_024),
             Load::Batch,

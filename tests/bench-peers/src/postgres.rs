@@ -41,7 +41,7 @@ impl Postgres {
     /// Starts the primary, clones it twice, and waits until both standbys are streaming.
     pub async fn start(args: &Args) -> Result<Self> {
         // SIGKILL would leave the server's child processes and shared memory behind.
-        let mut servers = Servers::new(&args.dir)?.stopped_by(Signal::QUIT);
+        let mut servers = Servers::new(args)?.stopped_by(Signal::QUIT);
         let dir = servers.path().to_owned();
         if geteuid().is_root() {
             std::os::unix::fs::chown(&dir, Some(NOBODY), Some(NOBODY))
@@ -55,7 +55,8 @@ impl Postgres {
             program
         };
         let ports = free_ports(3)?;
-        let url = format!("postgres://postgres@127.0.0.1:{}/postgres", ports[0]);
+        let [url, replication_url] = [ports[0], servers.network.route_to(ports[0])?]
+            .map(|port| format!("postgres://postgres@127.0.0.1:{port}/postgres"));
         for (node, port) in ports.iter().enumerate() {
             let name = format!("node-{node}");
             if node == 0 {
@@ -66,7 +67,7 @@ impl Postgres {
                 let mut clone = program("pg_basebackup");
                 run(clone
                     .args(options.split(' '))
-                    .args(["--pgdata", &name, "--dbname", &url]))?;
+                    .args(["--pgdata", &name, "--dbname", &replication_url]))?;
             }
             let mut server = program("postgres");
             server.args(["-D", &name, "-p", &port.to_string()]);

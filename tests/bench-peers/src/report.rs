@@ -61,6 +61,8 @@ pub struct Report {
     pub payload_bytes: usize,
     pub rounds: u32,
     pub seconds: u64,
+    /// The delay each way between the nodes of a system.
+    pub peer_delay_ms: u64,
     pub processors: usize,
     /// The machine's load average at the start and at the end of the run. The second value includes the benchmark's own
     /// load.
@@ -79,6 +81,7 @@ impl Report {
             payload_bytes: PAYLOAD_BYTES,
             rounds: args.rounds,
             seconds: args.seconds,
+            peer_delay_ms: args.peer_delay,
             processors: std::thread::available_parallelism().map_or(1, usize::from),
             load_average: [process::load_average(), 0.0],
             turns: Vec::new(),
@@ -92,12 +95,14 @@ impl Report {
         let syncs = Spread::of(self.turns.iter().map(|turn| turn.disk_syncs_per_second));
         let mut text = format!(
             "Rounds: {}, with {} s per load. Processors, shared by servers and clients: {}. Payload: {} bytes.\n\
+             Added delay between nodes: {} ms each way. The CPU time of its proxies counts as client time.\n\
              Disk: {} syncs of 4 KiB per second. Load average: {:.1} at the start, {:.1} at the end.\n\
              Figures are the median (minimum to maximum) of the rounds. `Muster :` is the throughput ratio within a round.\n\n",
             self.rounds,
             self.seconds,
             self.processors,
             self.payload_bytes,
+            self.peer_delay_ms,
             spread(syncs, 0),
             self.load_average[0],
             self.load_average[1],

@@ -7,10 +7,13 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use muster_bench::SlowNetwork;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
+
+use crate::args::Args;
 
 /// How long a process may take to respond after it starts. An Erlang node on a busy machine needs half of this time.
 pub const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -20,6 +23,8 @@ const LOG_LINES: usize = 20;
 pub struct Servers {
     children: Vec<(String, Child)>,
     stop_signal: Signal,
+    /// The network between the system's nodes.
+    pub network: SlowNetwork,
     // Dropped after the processes have been stopped.
     dir: TempDir,
 }
@@ -37,7 +42,8 @@ impl Drop for Servers {
 }
 
 impl Servers {
-    pub fn new(parent: &Path) -> Result<Self> {
+    pub fn new(args: &Args) -> Result<Self> {
+        let parent = &args.dir;
         let dir = tempfile::Builder::new()
             .prefix("muster-bench-peers-")
             .tempdir_in(parent)
@@ -45,6 +51,7 @@ impl Servers {
         Ok(Self {
             children: Vec::new(),
             stop_signal: Signal::KILL,
+            network: SlowNetwork::new(args.delay()),
             dir,
         })
     }

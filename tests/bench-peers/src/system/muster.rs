@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use async_trait::async_trait;
-use muster_bench::Cluster;
+use muster_bench::{Cluster, Setup};
 use muster_client::{Client, Enqueue, JobError, RawJob, Worker};
 use tokio::task::JoinSet;
 
@@ -28,7 +28,7 @@ struct MusterQueue {
 
 impl Muster {
     pub async fn start(args: &Args) -> Result<Self> {
-        let cluster = Cluster::start(Some(&args.server), 3, &args.dir, muster_bench::Setup::Plain).await?;
+        let cluster = Cluster::start_with_delay(Some(&args.server), 3, &args.dir, Setup::Plain, args.delay()).await?;
         let client = Client::connect(&cluster.addresses).await?;
         let version = client.cluster_status().await?.version;
         Ok(Self { cluster, version })

@@ -36,9 +36,11 @@ pub struct Nats {
 
 impl Nats {
     pub async fn start(args: &Args, synced: bool) -> Result<Self> {
-        let mut servers = Servers::new(&args.dir)?;
+        let mut servers = Servers::new(args)?;
         let ports = free_ports(2 * NODES)?;
         let (ports, routes) = ports.split_at(NODES);
+        let delayed = routes.iter().map(|port| servers.network.route_to(*port));
+        let advertised = delayed.collect::<Result<Vec<_>>>()?;
         let program = args.packages.join("usr/sbin/nats-server");
         let version = command(&program, &args.packages, servers.path())
             .arg("--version")
@@ -49,7 +51,8 @@ impl Nats {
         for node in 0..NODES {
             let data = servers.make_dir(&format!("node-{node}"))?;
             let config = servers.path().join(format!("node-{node}.conf"));
-            std::fs::write(&config, config_of(node, ports, routes, &data, synced)).context("writing nats.conf")?;
+            let text = config_of(node, [ports, routes, &advertised], &data, synced);
+            std::fs::write(&config, text).context("writing nats.conf")?;
             let mut server = command(&program, &args.packages, servers.path());
             server.arg("--config").arg(&config);
             servers.start(&format!("node-{node}"), &mut server)?;
@@ -66,18 +69,19 @@ impl Nats {
     }
 }
 
-fn config_of(node: usize, ports: &[u16], routes: &[u16], data: &Path, synced: bool) -> String {
+fn config_of(node: usize, [ports, routes, advertised]: [&[u16]; 3], data: &Path, synced: bool) -> String {
     let sync = if synced { ", sync_interval: always" } else { "" };
-    let all: Vec<_> = routes
+    let all: Vec<_> = advertised
         .iter()
         .map(|port| format!("\"nats://127.0.0.1:{port}\""))
         .collect();
     format!(
         "server_name: node-{node}\nlisten: 127.0.0.1:{}\njetstream {{ store_dir: \"{}\"{sync} }}\n\
-         cluster {{ name: bench, listen: 127.0.0.1:{}, routes: [{}] }}\n",
+         cluster {{ name: bench, listen: 127.0.0.1:{}, advertise: 127.0.0.1:{}, routes: [{}] }}\n",
         ports[node],
         data.display(),
         routes[node],
+        advertised[node],
         all.join(", ")
     )
 }

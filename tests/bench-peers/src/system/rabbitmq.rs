@@ -1,6 +1,7 @@
 //! RabbitMQ: a quorum queue on three nodes, publisher confirms, consumers with a prefetch.
 
 use std::fs;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -43,7 +44,7 @@ impl RabbitMq {
         let home = install_dir(&args.packages)?;
         let name = home.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let version = name.trim_start_matches("rabbitmq_server-").to_owned();
-        let mut servers = Servers::new(&args.dir)?;
+        let mut servers = Servers::new(args)?;
         let ports = free_ports(2 * NODES + 1)?;
         let (epmd, ports) = ports.split_first().context("no ports")?;
         write_config(servers.path())?;
@@ -56,6 +57,9 @@ impl RabbitMq {
         let amqp: Vec<u16> = ports.chunks_exact(2).map(|pair| pair[0]).collect();
         for (id, pair) in (1..).zip(ports.chunks_exact(2)) {
             let mut node = node(&home, args, &servers, id, pair, *epmd)?;
+            if args.peer_delay > 0 {
+                servers.network.forward(pair[1], (interface(args), pair[1]).into())?;
+            }
             servers.start(&format!("node-{id}"), &mut node)?;
             // Let the first node form the cluster before the others join. Three nodes that start simultaneously take
             // much longer to find each other.
@@ -69,6 +73,12 @@ impl RabbitMq {
         let uri = format!("amqp://guest:guest@127.0.0.1:{}/%2f", amqp[0]);
         Ok(Self { servers, version, uri })
     }
+}
+
+/// Returns the address on which the nodes listen for each other. They always connect to 127.0.0.1 and the port that the port
+/// mapper reports, so a proxy needs that address.
+fn interface(args: &Args) -> Ipv4Addr {
+    Ipv4Addr::new(127, 0, 0, if args.peer_delay > 0 { 2 } else { 1 })
 }
 
 /// Returns the server's installation directory.
@@ -107,7 +117,10 @@ fn node(home: &Path, args: &Args, servers: &Servers, id: usize, ports: &[u16], e
         .env("RABBITMQ_DIST_PORT", ports[1].to_string())
         .env(
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS",
-            "-kernel inet_dist_use_interface {127,0,0,1}",
+            format!(
+                "-kernel inet_dist_use_interface {{{}}}",
+                interface(args).to_string().replace('.', ",")
+            ),
         )
         .env("ERL_EPMD_PORT", epmd.to_string())
         .env("ERL_EPMD_ADDRESS", "127.0.0.1")

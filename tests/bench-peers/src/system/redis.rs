@@ -33,7 +33,7 @@ pub struct Redis {
 
 impl Redis {
     pub async fn start(args: &Args) -> Result<Self> {
-        let mut servers = Servers::new(&args.dir)?;
+        let mut servers = Servers::new(args)?;
         let port = free_ports(1)?[0];
         let program = args.packages.join("usr/bin/redis-server");
         let version = command(&program, &args.packages, servers.path())
