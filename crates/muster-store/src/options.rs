@@ -18,7 +18,7 @@ pub struct StoreOptions {
     /// The bytes of recent log entries that are verified on open. Older entries are verified when they are read.
     /// Default 64 MiB.
     pub verify_bytes: usize,
-    /// The minimum interval between syncs of the high-water mark, the separate record of the log's end that reveals
+    /// The interval between syncs of each copy of the high-water mark, the separate record of the log's end that reveals
     /// lost entries. A vote or a truncation always syncs it. After a power failure, the loss of entries can go
     /// undetected only if they were written within this interval. Default 200 ms.
     pub mark_interval: Duration,

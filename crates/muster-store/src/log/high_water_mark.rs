@@ -5,18 +5,21 @@
 //!
 //! Two copies are stored in files next to the database:
 //!
-//! - After every log sync, copy A is overwritten without a sync. It survives a process crash immediately, and a power
-//!   failure once the kernel has written it.
-//! - At most once per [`crate::StoreOptions::mark_interval`], and once after the last entry, both copies are written
-//!   and synced, A before B, so that one is always intact.
+//! - After every log sync, the active copy is overwritten without a sync. It survives a process crash immediately, and a
+//!   power failure once the kernel has written it.
+//! - Twice per [`crate::StoreOptions::mark_interval`], and twice after the last entry, the active copy is synced and the
+//!   other one becomes active, so that one is always intact. This sync overlaps with the log's next one.
 //! - Both are also synced before a vote response, before a truncation, and at each step of a refill.
 //!
 //! The loss of a vote or of an entry older than the interval is therefore always detected. The loss of a newer entry is
 //! detected unless the power fails within the interval. The mark is never ahead of the log.
 
 use std::fs::{File, OpenOptions};
+use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::Arc;
+use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use muster_failpoint::failpoint;
@@ -26,6 +29,7 @@ use super::types::LogPosition;
 use crate::{Error, Result, files};
 
 const WHAT: &str = "high-water mark";
+const SYNCING: &str = "syncing the high-water mark";
 const VERSION: u8 = 1;
 const SIZE: usize = 1 + 8 + (16 + 8 + 16 + 16) + 4 + 1 + 1 + (24 + 16) + (8 + 1 + VOTE_BYTES_MAX) + 4;
 
@@ -180,8 +184,10 @@ impl HighWaterMark {
 /// vote.
 #[derive(Debug)]
 pub(crate) struct HighWaterMarkFiles {
-    a: File,
-    b: File,
+    /// The active copy, followed by the copy that has no unsynced writes.
+    copies: [Arc<File>; 2],
+    /// The thread that is syncing the second copy.
+    syncing: Option<JoinHandle<io::Result<()>>>,
 }
 
 impl HighWaterMarkFiles {
@@ -190,8 +196,16 @@ impl HighWaterMarkFiles {
         let (a, bytes_a) = open(&dir.join("mark-a"))?;
         let (b, bytes_b) = open(&dir.join("mark-b"))?;
         files::sync_dir(dir)?;
-        let mark = choose([bytes_a, bytes_b])?;
-        Ok((Self { a, b }, mark))
+        let (are_equal, mark) = (bytes_a == bytes_b, choose([bytes_a.clone(), bytes_b])?);
+        let mut copies = [Arc::new(a), Arc::new(b)];
+        if !are_equal {
+            // The other copy is older or corrupt, so it is overwritten first. A process crash leaves this one unsynced.
+            if HighWaterMark::decode(&bytes_a).ok() == mark {
+                copies.swap(0, 1);
+            }
+            copies[1].sync_data().map_err(Error::io(SYNCING))?;
+        }
+        Ok((Self { copies, syncing: None }, mark))
     }
 
     /// Reads the current mark without modifying the directory.
@@ -212,23 +226,49 @@ impl HighWaterMarkFiles {
         Ok(damaged)
     }
 
-    /// Writes the mark to the first of its two files without a sync. That survives a process crash, but not necessarily
-    /// a power failure.
-    pub fn write_unsynced(&self, mark: &HighWaterMark) -> Result<()> {
+    /// Writes the mark to the active copy without a sync. That survives a process crash, but not necessarily a power
+    /// failure.
+    pub fn write_unsynced(&mut self, mark: &HighWaterMark) -> Result<()> {
+        self.finish_sync()?;
         failpoint!("mark.note.before_write", Error::injected);
-        self.a
+        self.copies[0]
             .write_all_at(&mark.encode(), 0)
             .map_err(Error::io("writing the high-water mark"))
     }
 
-    /// Writes the mark to both of its files and syncs them one after the other, so that one copy is always intact.
+    /// Writes the mark to the active copy, starts to sync that copy on another thread, and activates the other copy.
+    pub fn start_sync(&mut self, mark: &HighWaterMark) -> Result<()> {
+        self.write_unsynced(mark)?;
+        self.copies.swap(0, 1);
+        let file = Arc::clone(&self.copies[1]);
+        let thread = std::thread::Builder::new().name("log-mark".to_owned());
+        self.syncing = thread.spawn(move || file.sync_data()).ok();
+        if self.syncing.is_none() {
+            self.copies[1].sync_data().map_err(Error::io(SYNCING))?;
+        }
+        Ok(())
+    }
+
+    /// Waits for the result of [`Self::start_sync`].
+    pub fn finish_sync(&mut self) -> Result<()> {
+        let Some(thread) = self.syncing.take() else {
+            return Ok(());
+        };
+        let result = thread
+            .join()
+            .unwrap_or_else(|_| Err(io::Error::other("the thread panicked")));
+        result.map_err(Error::io(SYNCING))
+    }
+
+    /// Writes the mark to both of its files and syncs them one after the other, so that one copy is always intact. No
+    /// other sync may be in progress.
     pub fn sync(&self, mark: &HighWaterMark) -> Result<()> {
         let bytes = mark.encode();
         failpoint!("mark.sync.before_write", Error::injected);
-        for file in [&self.a, &self.b] {
+        for file in &self.copies {
             file.write_all_at(&bytes, 0)
                 .and_then(|()| file.sync_data())
-                .map_err(Error::io("syncing the high-water mark"))?;
+                .map_err(Error::io(SYNCING))?;
             failpoint!("mark.sync.after_copy", Error::injected);
         }
         Ok(())
@@ -339,7 +379,7 @@ mod tests {
     #[test]
     fn newer_copy_wins_and_two_corrupt_copies_fail() {
         let dir = tempfile::tempdir().unwrap();
-        let (files, _) = HighWaterMarkFiles::open(dir.path()).unwrap();
+        let (mut files, _) = HighWaterMarkFiles::open(dir.path()).unwrap();
         files.sync(&mark(5)).unwrap();
         files.write_unsynced(&mark(6)).unwrap();
         assert_eq!(HighWaterMarkFiles::open(dir.path()).unwrap().1, Some(mark(6)));
@@ -352,6 +392,26 @@ mod tests {
             HighWaterMarkFiles::open(dir.path()),
             Err(Error::MarkLost { .. })
         ));
+    }
+
+    #[test]
+    fn synced_copy_is_not_overwritten_until_the_other_is_synced() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut files, _) = HighWaterMarkFiles::open(dir.path()).unwrap();
+        let read = |name| {
+            HighWaterMark::decode(&std::fs::read(dir.path().join(name)).unwrap())
+                .unwrap()
+                .sequence
+        };
+        files.start_sync(&mark(1)).unwrap();
+        files.write_unsynced(&mark(2)).unwrap();
+        assert_eq!(["mark-a", "mark-b"].map(read), [1, 2]);
+        files.start_sync(&mark(3)).unwrap();
+        files.write_unsynced(&mark(4)).unwrap();
+        assert_eq!(["mark-a", "mark-b"].map(read), [4, 3]);
+        let (mut files, _) = HighWaterMarkFiles::open(dir.path()).unwrap();
+        files.write_unsynced(&mark(5)).unwrap();
+        assert_eq!(["mark-a", "mark-b"].map(read), [4, 5]);
     }
 
     #[test]

@@ -29,7 +29,9 @@ pub(super) struct Writer {
     shared: Arc<Shared>,
     files: HighWaterMarkFiles,
     mark: HighWaterMark,
-    /// Whether the high-water mark, which records the log's synced end, has changed since its files were last synced.
+    /// The number of copies of the high-water mark that have not been synced since it last changed.
+    stale_copies: u8,
+    /// Whether a sync of the high-water mark is due or its result has not been checked.
     mark_due: bool,
     mark_synced: Instant,
     buffer: Vec<u8>,
@@ -41,6 +43,7 @@ impl Writer {
             shared,
             files,
             mark,
+            stale_copies: 0,
             mark_due: false,
             mark_synced: Instant::now(),
             buffer: Vec::new(),
@@ -53,7 +56,7 @@ impl Writer {
             let idle = self.mark_due.then(|| self.mark_wait());
             let result = match self.shared.queue.take(self.shared.options.group_bytes_max, idle) {
                 Taken::Group(group) => self.group(group),
-                Taken::Idle => self.sync_mark(),
+                Taken::Idle => self.sync_next_copy(),
                 Taken::Closed => break,
             };
             if let Err(error) = result {
@@ -71,16 +74,15 @@ impl Writer {
     }
 
     fn mark_wait(&self) -> Duration {
-        self.shared
-            .options
-            .mark_interval
-            .saturating_sub(self.mark_synced.elapsed())
+        (self.shared.options.mark_interval / 2).saturating_sub(self.mark_synced.elapsed())
     }
 
     /// Writes a batch of queued log operations and notifies their callers. After an error, the contents of the disk can
     /// no longer be trusted.
     fn group(&mut self, group: Vec<Op>) -> Result<()> {
         let written = self.write(&group).and_then(|written| {
+            // This sync started before the log's, so it has usually finished. Its failure prevents the acknowledgement.
+            self.files.finish_sync()?;
             // A vote, and the entries appended with it, are acknowledged only once the high-water mark contains them.
             if written.mark {
                 failpoint!("log.vote.before_mark", Error::injected);
@@ -203,14 +205,30 @@ impl Writer {
         if written.end.is_some() {
             self.mark.end = written.end;
         }
-        if written.mark || (written.synced && self.mark_wait().is_zero()) {
+        if written.mark {
             return self.sync_mark();
         }
-        if written.end.is_some() {
-            self.mark.sequence += 1;
-            self.mark_due = true;
-            self.files.write_unsynced(&self.mark)?;
+        if written.end.is_none() {
+            return Ok(());
         }
+        (self.stale_copies, self.mark_due) = (2, true);
+        if self.mark_wait().is_zero() {
+            return self.sync_next_copy();
+        }
+        self.mark.sequence += 1;
+        self.files.write_unsynced(&self.mark)
+    }
+
+    /// Starts the periodic sync of one copy of the high-water mark, or checks the last one if both copies are current.
+    fn sync_next_copy(&mut self) -> Result<()> {
+        if self.stale_copies == 0 {
+            self.mark_due = false;
+            return self.files.finish_sync();
+        }
+        self.mark.sequence += 1;
+        self.stale_copies -= 1;
+        self.files.start_sync(&self.mark)?;
+        self.mark_synced = Instant::now();
         Ok(())
     }
 
@@ -223,8 +241,9 @@ impl Writer {
 
     fn sync_mark(&mut self) -> Result<()> {
         self.mark.sequence += 1;
+        self.files.finish_sync()?;
         self.files.sync(&self.mark)?;
-        self.mark_due = false;
+        (self.stale_copies, self.mark_due) = (0, false);
         self.mark_synced = Instant::now();
         Ok(())
     }
