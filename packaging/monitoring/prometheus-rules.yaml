@@ -169,11 +169,13 @@ groups:
           description: See docs/operations/overload.md.
 
       - alert: MusterLogNearCapacity
-        expr: max by (job) (avg_over_time(muster_apply_busy_ratio[10m]) and muster_raft_is_leader == 1) > 0.7
+        expr: |
+          max by (job) (avg_over_time(muster_raft_thread_busy_ratio[10m]) and muster_raft_is_leader == 1) > 0.7
+          or max by (job) (avg_over_time(muster_apply_busy_ratio[10m]) and muster_raft_is_leader == 1) > 0.7
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The leader spends {{ $value | humanizePercentage }} of its time applying log entries
+          summary: The leader spends {{ $value | humanizePercentage }} of its time replicating or applying log entries
           description: More nodes would not help. See "When one cluster is not enough" in docs/operations/sizing.md.
 
       - alert: MusterJobMemoryHigh

@@ -38,7 +38,10 @@ impl GaugePublisher {
         let drained = metrics::gauge!("muster_node_drained");
         let age = metrics::gauge!("muster_state_age_seconds");
         let busy = metrics::gauge!("muster_apply_busy_ratio");
-        let mut published_at = Instant::now();
+        let thread_busy = metrics::gauge!("muster_raft_thread_busy_ratio");
+        // This task runs on the Raft thread, which is the only worker of its runtime.
+        let runtime = tokio::runtime::Handle::current().metrics();
+        let (mut published_at, mut worked) = (Instant::now(), runtime.worker_total_busy_duration(0));
         let mut interval = housekeeping::every(EVERY);
         loop {
             tokio::select! {
@@ -46,7 +49,10 @@ impl GaugePublisher {
                 () = stop.cancelled() => return,
             }
             let now = Instant::now();
-            busy.set(self.busy.take_ratio(now - std::mem::replace(&mut published_at, now)));
+            let period = now - std::mem::replace(&mut published_at, now);
+            busy.set(self.busy.take_ratio(period));
+            let before = std::mem::replace(&mut worked, runtime.worker_total_busy_duration(0));
+            thread_busy.set(worked.saturating_sub(before).div_duration_f64(period).min(1.0));
             let (membership, applied_index) = {
                 let raft_metrics = self.raft.current_metrics();
                 let index = |id: Option<LogId>| id.map_or(0, |id| id.index);

@@ -51,6 +51,10 @@ const GAUGES: &[(&str, &str)] = &[
         "Share of the last second spent applying log entries.",
     ),
     (
+        "muster_raft_thread_busy_ratio",
+        "Share of the last second in which the Raft thread was working.",
+    ),
+    (
         "muster_backlog_limit_bytes",
         "Limit on the size of all live jobs; 0 means unlimited.",
     ),
