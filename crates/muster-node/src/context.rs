@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use muster_core::{Command, Feature, LeaseCommand, LogIndex, SessionId};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use crate::consensus::{SharedConsensus, read};
 use crate::fetch::Polls;
@@ -22,6 +22,8 @@ pub(crate) struct Context {
     pub notes: Notes,
     /// `FetchJobs` calls that wait for jobs.
     pub polls: Polls,
+    /// Limits the slow batches of reports for which the sessions of this node propose further batches.
+    pub slow_batches: Semaphore,
     /// The reason for a fatal error, once one has occurred.
     pub fatal: watch::Sender<Option<String>>,
     /// True once shutdown has been requested.

@@ -29,6 +29,9 @@ use crate::supervisor::{NodeSupervisor, SupervisorMsg};
 use crate::traces::TraceQueue;
 use crate::watch::JobWatch;
 
+/// The number of further batches of reports that slow commits may cause. More would fill the queue of an overloaded node.
+const SLOW_BATCHES_MAX: usize = 1_024;
+
 /// The timeout for closing all sessions gracefully when the node stops.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -90,6 +93,7 @@ impl Node {
             handlers,
             notes: Notes::default(),
             polls: Polls::default(),
+            slow_batches: tokio::sync::Semaphore::new(SLOW_BATCHES_MAX),
             fatal: watch::Sender::new(None),
             stopping: watch::Sender::new(false),
         });

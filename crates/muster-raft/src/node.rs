@@ -447,10 +447,9 @@ fn spawn_tasks(
         raft: raft.clone(),
         channels: channels.clone(),
         lead: handle.lead.clone(),
-        calls: received.reads,
         confirmations: handle.confirmations.clone(),
     };
-    tokio::spawn(reader.run(stop.clone()));
+    tokio::spawn(reader.run(received.reads, stop.clone()));
     tokio::spawn(confirm(handle.reads.clone(), stop.clone()));
     tokio::spawn(send_vouches(
         channels.clone(),

@@ -75,9 +75,8 @@ pub struct RaftOptions {
     pub entry_bytes: usize,
     /// The maximum size of one command in bytes. Larger commands are rejected. Default 20 MiB.
     pub command_bytes_max: usize,
-    /// The maximum number of log entries that the leader has proposed but not applied, 1–16. Default 4. With two
-    /// entries in flight, only a large entry is proposed in addition, so that under light load a caller waits for about
-    /// one entry.
+    /// The leader proposes no large log entry while it has this many that are not applied, 1–16. Default 4. A small
+    /// entry waits while two are in flight, but at most for [`crate::PIPELINE_INTERVAL`].
     pub entries_in_flight_max: usize,
     /// The maximum number of commands that may wait to be proposed on this node. Further calls are rejected. Default
     /// 65,536.

@@ -1,7 +1,9 @@
-//! Linearizable reads. All waiting readers share one quorum round.
+//! Linearizable reads. All waiting readers share one quorum round, and slow rounds overlap ([`pipeline`]).
 
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use muster_core::LogIndex;
 use muster_failpoint::failpoint;
 use muster_proto::peer as wire;
@@ -14,6 +16,7 @@ use tonic::Request;
 
 use crate::error::ReadError;
 use crate::peer::{Channels, Lane};
+use crate::pipeline;
 use crate::status::freshness::Confirmations;
 use crate::status::leadership::CurrentLeader;
 use crate::time::housekeeping;
@@ -26,6 +29,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// The interval at which a node requests a read index even without readers, so that it can bound the age of a stale
 /// read.
 const CONFIRM_EVERY: Duration = Duration::from_secs(1);
+/// The maximum number of reads that share one quorum round.
+const ROUND_CALLS_MAX: usize = 4_096;
 
 /// A request for the read index, which the node must apply before it serves a linearizable read.
 pub(crate) struct ReadCall {
@@ -40,7 +45,6 @@ pub(crate) struct Reader {
     pub(crate) raft: OpenRaft,
     pub(crate) channels: Channels,
     pub(crate) lead: watch::Receiver<CurrentLeader>,
-    pub(crate) calls: UnboundedReceiver<ReadCall>,
     /// Records each read index that a leader confirms, from which the node bounds the staleness of its state.
     pub(crate) confirmations: Confirmations,
 }
@@ -69,61 +73,61 @@ pub(crate) async fn confirm(reads: UnboundedSender<ReadCall>, stop: Cancellation
 }
 
 impl Reader {
-    pub(crate) async fn run(mut self, stop: CancellationToken) {
-        let mut calls = Vec::new();
+    pub(crate) async fn run(self, mut received: UnboundedReceiver<ReadCall>, stop: CancellationToken) {
+        let (mut calls, mut rounds, mut started_at) = (Vec::new(), FuturesUnordered::new(), Instant::now());
         loop {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                count = self.calls.recv_many(&mut calls, 4_096) => if count == 0 { return },
+            let next = pipeline::next_send(rounds.len(), started_at);
+            if !calls.is_empty() && (rounds.is_empty() || next.is_some_and(|at| at <= Instant::now())) {
+                while calls.len() < ROUND_CALLS_MAX
+                    && let Ok(call) = received.try_recv()
+                {
+                    calls.push(call);
+                }
+                // These calls all arrived before the round starts, so its read index is valid for each of them.
+                rounds.push(self.round(std::mem::take(&mut calls)));
+                started_at = Instant::now();
             }
-            // These calls all arrived before the round starts, so its read index is valid for each of them.
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = self.round(&mut calls) => {}
+                Some(unconfirmed) = rounds.next() => calls.extend(unconfirmed),
+                count = received.recv_many(&mut calls, ROUND_CALLS_MAX), if calls.is_empty() => if count == 0 { return },
+                () = tokio::time::sleep_until(next.unwrap_or(started_at)), if !calls.is_empty() && next.is_some() => {}
             }
         }
     }
 
-    /// Obtains one read index for all waiting linearizable reads, and retries until every call has received it, expired
-    /// or been cancelled.
-    async fn round(&mut self, calls: &mut Vec<ReadCall>) {
-        loop {
-            let lead = *self.lead.borrow_and_update();
-            if !matches!(lead, CurrentLeader::Me { .. }) {
-                for call in calls.extract_if(.., |call| call.forwarded) {
-                    respond(call, Err("this node is not the leader"));
-                }
+    /// Tries to obtain one read index for these linearizable reads. Returns the reads that need another round.
+    async fn round(&self, mut calls: Vec<ReadCall>) -> Vec<ReadCall> {
+        let mut leader = self.lead.clone();
+        let lead = *leader.borrow_and_update();
+        if !matches!(lead, CurrentLeader::Me { .. }) {
+            for call in calls.extract_if(.., |call| call.forwarded) {
+                respond(call, Err("this node is not the leader"));
             }
-            let now = Instant::now();
-            for call in calls.extract_if(.., |call| call.deadline <= now || call.reply.is_closed()) {
-                respond(call, Err("no leader confirmed the read"));
-            }
-            let Some(longest) = calls.iter().map(|call| call.deadline).max() else {
-                return;
-            };
-            let limit = longest.min(now + ATTEMPT_TIMEOUT);
-            let requested_at = Instant::now();
-            let attempt = attempt(&self.raft, &self.channels, lead, limit);
-            let outcome = tokio::select! {
-                outcome = tokio::time::timeout_at(limit, attempt) => outcome.ok().flatten(),
-                changed = self.lead.changed() => {
-                    if changed.is_err() {
-                        calls.clear();
-                        return;
-                    }
-                    continue;
-                }
-            };
-            if let Some(index) = outcome {
-                failpoint!("read.confirm.after");
-                self.confirmations.add(requested_at, index);
-                for call in calls.drain(..) {
-                    respond(call, Ok(index));
-                }
-                return;
-            }
-            tokio::time::sleep(RETRY_DELAY).await;
         }
+        let requested_at = Instant::now();
+        for call in calls.extract_if(.., |call| call.deadline <= requested_at || call.reply.is_closed()) {
+            respond(call, Err("no leader confirmed the read"));
+        }
+        let Some(longest) = calls.iter().map(|call| call.deadline).max() else {
+            return calls;
+        };
+        let limit = longest.min(requested_at + ATTEMPT_TIMEOUT);
+        let attempt = attempt(&self.raft, &self.channels, lead, limit);
+        let outcome = tokio::select! {
+            outcome = tokio::time::timeout_at(limit, attempt) => outcome.ok().flatten(),
+            changed = leader.changed() => return changed.map_or_else(|_| Vec::new(), |()| calls),
+        };
+        let Some(index) = outcome else {
+            tokio::time::sleep(RETRY_DELAY).await;
+            return calls;
+        };
+        failpoint!("read.confirm.after");
+        self.confirmations.add(requested_at, index);
+        for call in calls {
+            respond(call, Ok(index));
+        }
+        Vec::new()
     }
 }
 

@@ -31,10 +31,10 @@ const IN_FLIGHT_MAX: usize = 64;
 const MEDIUM_JOBS: usize = 128;
 const IN_FLIGHT_MEDIUM_MAX: usize = 2;
 
-/// If a small frame has had no response for this long, the cluster is busy with other clients' entries, and batching only
-/// adds latency. The next job or deadline check then sends another frame, up to the following limit.
+/// If a small frame has had no response for this long, commits are slow or the cluster is busy with other clients'
+/// entries, and batching only adds latency. Another frame is then sent, up to the following limit.
 const BATCHING_TIME_MAX: Duration = Duration::from_millis(8);
-const IN_FLIGHT_DELAYED_MAX: usize = 8;
+const IN_FLIGHT_DELAYED_MAX: usize = 32;
 /// The size from which a frame is not small, however few jobs it has.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
@@ -138,6 +138,12 @@ impl Connection {
             1
         };
         !self.draining && self.in_flight.len() < in_flight_max
+    }
+
+    /// Returns the future time at which [`Self::can_send`] stops waiting for the last frame, if there is one.
+    pub(super) fn batches_until(&self) -> Option<Instant> {
+        let (_, last) = self.in_flight.last_key_value()?;
+        Some(last.sent_at + BATCHING_TIME_MAX).filter(|at| last.is_small && *at > Instant::now())
     }
 
     /// Sends the jobs of the given enqueue calls (tickets) as one message. Gives the tickets back if the stream has

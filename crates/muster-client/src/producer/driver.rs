@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use muster_proto::v1;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -110,6 +110,10 @@ impl Driver {
         while open || self.has_work() {
             self.send();
             let has_work = self.has_work();
+            let batches_until = match &self.link {
+                ConnectionState::Up(connection) if !self.queue.is_empty() => connection.batches_until(),
+                _ => None,
+            };
             tokio::select! {
                 biased;
                 event = self.link.next() => self.on_event(event),
@@ -129,6 +133,7 @@ impl Driver {
                 }
                 () = leader_changed(&mut self.leader_check) => self.abandon_unresponsive(LEADER_CHECK_INTERVAL),
                 _ = sweep.tick(), if has_work => self.sweep(Instant::now()),
+                Some(()) = OptionFuture::from(batches_until.map(tokio::time::sleep_until)) => {}
             }
         }
     }

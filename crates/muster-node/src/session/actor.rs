@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use muster_core::{Command, Feature, LeaseCommand, Refusal, Reply, ReportReply};
 use muster_failpoint::failpoint;
+use muster_raft::PIPELINE_INTERVAL;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::time::Instant;
 
@@ -28,6 +29,8 @@ pub(crate) enum SessionMsg {
     Drive,
     /// A batch of the worker's outcome reports was applied. `replies` holds the state machine's reply to each report.
     Replied { batch: u64, replies: Vec<ReportReply> },
+    /// A batch of reports has been in flight for [`PIPELINE_INTERVAL`].
+    Slow { batch: u64 },
     /// The `QuietSession` command, which stops the assignment of new jobs to the session, has been committed.
     Quieted,
     /// The session has ended.
@@ -82,6 +85,7 @@ impl Actor for SessionActor {
         match message {
             SessionMsg::Drive => state.link.unpoke(),
             SessionMsg::Replied { batch, replies } => state.link.complete_batch(batch, &replies),
+            SessionMsg::Slow { batch } => state.link.mark_slow(batch),
             SessionMsg::Quieted => state.link.quieted(),
             SessionMsg::Over => {
                 state.context.hub.unregister(state.link.id);
@@ -150,7 +154,17 @@ async fn propose(
         NextProposal::Quiet => failpoint!("session.quiet.before"),
         NextProposal::Close(_) => failpoint!("session.close.before"),
     }
-    let RetryOutcome::Reply(reply) = propose_with_retries(&context, command, None).await else {
+    let mut proposal = std::pin::pin!(propose_with_retries(&context, command, None));
+    let outcome = if let Ok(outcome) = tokio::time::timeout(PIPELINE_INTERVAL, &mut proposal).await {
+        outcome
+    } else {
+        let permit = context.slow_batches.try_acquire();
+        if let (NextProposal::Report(batch), Ok(_)) = (&step, &permit) {
+            let _ = actor.cast(SessionMsg::Slow { batch: batch.number });
+        }
+        proposal.await
+    };
+    let RetryOutcome::Reply(reply) = outcome else {
         // Raft has stopped, so the node and its sessions are shutting down.
         link.finish(SessionEnd::Shutdown);
         let _ = actor.cast(SessionMsg::Over);

@@ -2,15 +2,16 @@
 //!
 //! They are stored outside the session's actor, so a restarted actor can continue with them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use muster_core::AttemptReport;
+use muster_raft::PIPELINE_DEPTH;
 
 use super::types::{SessionEnd, SessionInput};
 
-/// Maximum number of concurrent Raft proposals with one worker's outcome reports. The second keeps the log busy while
-/// the first awaits its reply.
+/// Maximum number of concurrent Raft proposals with one worker's outcome reports, except for slow proposals. The second
+/// keeps the log busy while the first awaits its reply.
 const IN_FLIGHT_MAX: usize = 2;
 /// Maximum size of the outcome reports that a worker session proposes in one command, unless a single report is larger.
 /// Child jobs make reports large and slow to apply.
@@ -34,6 +35,8 @@ pub(crate) struct Inbox {
     credit_total: u64,
     credit_proposed: u64,
     in_flight: BTreeMap<u64, ReportBatch>,
+    /// The batches in flight whose commit is slow, and for which later batches do not wait.
+    slow: BTreeSet<u64>,
     next_batch_number: u64,
     quiet: Option<Progress>,
     close: Option<(SessionEnd, Progress)>,
@@ -119,7 +122,8 @@ impl Inbox {
     fn next_batch(&mut self, batch_max: usize) -> Option<ReportBatch> {
         // Announcing free slots for a closing session would only attract jobs that no worker runs.
         let new_credit = self.credit_total > self.credit_proposed && self.close.is_none();
-        if self.in_flight.len() >= IN_FLIGHT_MAX || (self.reports.is_empty() && !new_credit) {
+        let in_flight_max = PIPELINE_DEPTH.min(IN_FLIGHT_MAX + self.slow.len());
+        if self.in_flight.len() >= in_flight_max || (self.reports.is_empty() && !new_credit) {
             return None;
         }
         let mut bytes = 0;
@@ -150,7 +154,13 @@ impl Inbox {
     /// Removes an in-flight batch of reports after its reply has arrived. Returns `None` if the batch was already
     /// removed.
     pub(crate) fn complete_batch(&mut self, number: u64) -> Option<ReportBatch> {
+        self.slow.remove(&number);
         self.in_flight.remove(&number)
+    }
+
+    /// Lets another batch be proposed before this one has been committed.
+    pub(crate) fn mark_slow(&mut self, number: u64) {
+        self.slow.extend(self.in_flight.contains_key(&number).then_some(number));
     }
 
     pub(crate) fn quieted(&mut self) {
@@ -166,6 +176,7 @@ impl Inbox {
         }
         reports.append(&mut self.reports);
         self.reports = reports;
+        self.slow.clear();
         self.credit_proposed = 0;
         if self.quiet == Some(Progress::InFlight) {
             self.quiet = Some(Progress::Requested);
@@ -227,6 +238,20 @@ mod tests {
         assert!(inbox.complete_batch(first.number).is_none());
         let third = expect_batch(&mut inbox);
         assert_eq!((third.reports.len(), third.credit_total), (6, 12));
+    }
+
+    #[test]
+    fn slow_batches_are_not_waited_for_until_the_pipeline_is_full() {
+        let mut inbox = Inbox::default();
+        inbox.take(frame(0..100, 0));
+        let mut batches = 0;
+        while let Some(NextProposal::Report(batch)) = inbox.next(1) {
+            inbox.mark_slow(batch.number);
+            batches += 1;
+        }
+        assert_eq!(batches, PIPELINE_DEPTH);
+        (0..batches as u64).for_each(|number| drop(inbox.complete_batch(number)));
+        assert_eq!(std::iter::from_fn(|| inbox.next(1)).count(), IN_FLIGHT_MAX);
     }
 
     #[test]

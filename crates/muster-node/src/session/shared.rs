@@ -371,6 +371,11 @@ impl SharedSession {
         self.ready.notify_one();
     }
 
+    /// Lets another batch of reports be proposed before this one has been committed.
+    pub(crate) fn mark_slow(&self, number: u64) {
+        self.inbox.lock().mark_slow(number);
+    }
+
     pub(crate) fn quieted(&self) {
         self.inbox.lock().quieted();
     }

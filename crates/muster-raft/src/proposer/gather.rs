@@ -6,6 +6,18 @@ use super::call::{Call, Group};
 use super::flood::FloodLimit;
 use super::{Proposer, linger};
 
+/// The size above which another group in flight would wait for bandwidth rather than for a round trip.
+pub(super) const SMALL_GROUP_BYTES: usize = 64 << 10;
+
+/// How much a group of calls may contain.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Size {
+    /// As much as a log entry.
+    Any,
+    /// Up to [`SMALL_GROUP_BYTES`], and no jobs of a flood.
+    Small,
+}
+
 /// Where a group of calls goes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Destination {
@@ -26,7 +38,7 @@ impl Proposer {
 
     /// Takes the next group of waiting calls, within the size limits of a log entry, or returns `None` if no call is
     /// waiting. `is_idle` is true if no earlier group awaits a reply.
-    pub(super) fn gather(&mut self, to: Destination, is_idle: bool) -> Option<Group> {
+    pub(super) fn gather(&mut self, to: Destination, size: Size, is_idle: bool) -> Option<Group> {
         let mut group = Group::default();
         let (mut count, mut bytes, now) = (0, 0, Instant::now());
         while let Some(jobs) = match to {
@@ -35,6 +47,9 @@ impl Proposer {
         } && let Some(call) = self.waiting.peek(jobs)
         {
             let limit = self.limit_for_next(now).filter(|_| jobs);
+            if size == Size::Small && (limit.is_some() || bytes + call.bytes > SMALL_GROUP_BYTES) {
+                break;
+            }
             // A follower forwards floods in groups of their own, which other groups can overtake on the leader.
             let would_mix = to != Destination::Log && limit.is_some() != (group.flooded > 0);
             if limit.is_some_and(|limit| group.flooded >= limit) || (would_mix && !group.calls.is_empty()) {

@@ -2,6 +2,7 @@
 //!
 //! The leader encodes all waiting commands as one entry. The next batch forms while the current entry is synced, and
 //! during a short wait for returning callers ([`linger`]). A follower forwards groups in the same way, without that wait.
+//! Small groups do not wait for a slow commit ([`pipeline`]).
 //! A failed group is retried while its callers wait, which is safe because all commands are idempotent.
 
 mod admission;
@@ -40,10 +41,11 @@ use crate::error::Waits;
 use crate::node::Started;
 use crate::options::RaftOptions;
 use crate::peer::Channels;
+use crate::pipeline;
 pub(crate) use crate::proposer::capacity::Capacity;
 use crate::proposer::flood::FloodLimit;
 use crate::proposer::forward::LeaderLink;
-use crate::proposer::gather::Destination;
+use crate::proposer::gather::{Destination, SMALL_GROUP_BYTES, Size};
 use crate::proposer::linger::Linger;
 pub(crate) use crate::proposer::proposed::Proposed;
 use crate::proposer::waiting::Waiting;
@@ -58,7 +60,7 @@ use crate::types::OpenRaft;
 const SMALL_IN_FLIGHT: usize = 2;
 /// The number of waiting commands at which an additional log entry in flight is worth its disk sync.
 const LARGE_BATCH_COMMANDS: usize = 256;
-/// The maximum number of requests in flight on each stream that forwards commands to the leader.
+/// The maximum number of large requests in flight on each stream that forwards commands to the leader.
 const FORWARDS_MAX: usize = 8;
 /// The delay before the proposer retries calls that Raft or the leader returned, unless the leader changes first.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -86,8 +88,10 @@ pub(crate) struct Proposer {
     entries_in_flight: usize,
     flood_limit: FloodLimit,
     linger: Linger,
-    /// The time until which the leader holds back queued calls, so that more can arrive and share a log entry.
+    /// The time until which queued calls are held back, so that more can arrive and share a log entry.
     linger_until: Option<Instant>,
+    /// The time at which the last group was proposed or forwarded.
+    sent_at: Instant,
     link: Option<LeaderLink>,
     links_opened: u64,
     pause_until: Option<Instant>,
@@ -123,6 +127,7 @@ impl Proposer {
             entries_in_flight: 0,
             linger: Linger::default(),
             linger_until: None,
+            sent_at: Instant::now(),
             link: None,
             links_opened: 0,
             pause_until: None,
@@ -255,19 +260,19 @@ impl Proposer {
                 if self.linger_until.is_some() {
                     return true;
                 }
-                while self.room(
-                    self.entries_in_flight,
-                    SMALL_IN_FLIGHT,
-                    self.options.entries_in_flight_max,
-                ) {
+                while let Some(jobs) = self.waiting.next_has_new_jobs()
+                    && let Some(size) =
+                        self.allowed_size(jobs, self.entries_in_flight, self.options.entries_in_flight_max)
+                {
                     // Take the timestamp before the deadlines are checked, so that no call is stamped after its
                     // deadline even if the process is paused.
                     let stamp = self.clock.stamp();
-                    let Some(group) = self.gather(Destination::Log, self.entries_in_flight == 0) else {
+                    let Some(group) = self.gather(Destination::Log, size, self.entries_in_flight == 0) else {
                         break;
                     };
                     let memory = self.memory_budget().await;
                     self.entries_in_flight += 1;
+                    self.sent_at = Instant::now();
                     self.linger.on_proposed();
                     if !entry::propose(&self.raft, group, stamp, memory, &self.proposed, &self.signals.0).await {
                         return false;
@@ -305,11 +310,26 @@ impl Proposer {
         self.last_budget
     }
 
-    /// Returns true if another log entry or forwarded request may be sent while `in_flight` are outstanding. The limit
-    /// is `small` while few commands are waiting or a flood is being limited, and otherwise `max`.
-    fn room(&self, in_flight: usize, small: usize, max: usize) -> bool {
-        let is_large = self.waiting.commands() >= LARGE_BATCH_COMMANDS && self.limit_for_next(Instant::now()).is_none();
-        in_flight < if is_large { max } else { small.min(max) }
+    /// Returns the size of the log entry or forwarded request that may be sent while `in_flight` are outstanding, starting
+    /// with the next call that has new jobs (`jobs`) or has none. Large groups have the limit `max`. If the group only
+    /// has to wait for its turn in the pipeline, sets the time to try again.
+    fn allowed_size(&mut self, jobs: bool, in_flight: usize, max: usize) -> Option<Size> {
+        if in_flight < SMALL_IN_FLIGHT.min(max) {
+            return Some(Size::Any);
+        }
+        let now = Instant::now();
+        let is_flood = self.limit_for_next(now).is_some();
+        if self.waiting.commands() >= LARGE_BATCH_COMMANDS && !is_flood {
+            return (in_flight < max).then_some(Size::Any);
+        }
+        if (is_flood && jobs) || self.waiting.peek(jobs)?.bytes > SMALL_GROUP_BYTES {
+            return None;
+        }
+        let next = pipeline::next_send(in_flight, self.sent_at)?;
+        if next > now {
+            self.linger_until = Some(next);
+        }
+        (next <= now).then_some(Size::Small)
     }
 
     /// Fails the calls that were forwarded by nodes that mistook this node for the leader. Those nodes find the new
@@ -327,9 +347,9 @@ impl Proposer {
         if self.link.as_ref().is_some_and(|link| link.leader != leader) {
             self.drop_link();
         }
-        while let Some(jobs) = self.next_to_forward() {
+        while let Some((jobs, size)) = self.next_to_forward() {
             let is_idle = self.link.as_ref().is_none_or(LeaderLink::is_idle);
-            let Some(group) = self.gather(Destination::Leader { jobs }, is_idle) else {
+            let Some(group) = self.gather(Destination::Leader { jobs }, size, is_idle) else {
                 continue;
             };
             if self.link.is_none() {
@@ -347,18 +367,20 @@ impl Proposer {
                 self.pause();
                 return;
             }
+            self.sent_at = Instant::now();
         }
     }
 
-    /// Returns whether the next group to forward consists of new jobs (`true`) or other commands, or `None` if neither
-    /// can be sent. The two are forwarded separately because the leader rejects a group as a whole, and reports must
+    /// Returns whether the next group to forward consists of new jobs (`true`) or other commands, and its size, or `None`
+    /// if neither can be sent. The two are forwarded separately because the leader rejects a group as a whole, and reports must
     /// neither be rejected with new jobs nor wait behind them.
-    fn next_to_forward(&self) -> Option<bool> {
+    fn next_to_forward(&mut self) -> Option<(bool, Size)> {
         let next = self.waiting.next_has_new_jobs()?;
-        [next, !next].into_iter().find(|jobs| {
-            let is_flood = *jobs && self.limit_for_next(Instant::now()).is_some();
-            let in_flight = self.link.as_ref().map_or(0, |link| link.depth(*jobs, is_flood));
-            self.waiting.peek(*jobs).is_some() && self.room(in_flight, SMALL_IN_FLIGHT, FORWARDS_MAX)
+        [next, !next].into_iter().find_map(|jobs| {
+            self.waiting.peek(jobs)?;
+            let is_flood = jobs && self.limit_for_next(Instant::now()).is_some();
+            let in_flight = self.link.as_ref().map_or(0, |link| link.depth(jobs, is_flood));
+            Some((jobs, self.allowed_size(jobs, in_flight, FORWARDS_MAX)?))
         })
     }
 

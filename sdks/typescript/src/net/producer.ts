@@ -1,6 +1,6 @@
 // Packs enqueues into EnqueueMany requests, and retries each job with its original id and nonce.
 
-import { setImmediate } from "node:timers";
+import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { InvalidArgumentError, NotDoneError } from "../core/errors.js";
 import { overheadOf, REQUEST_OVERHEAD_MAX } from "../core/limits.js";
 import { IS_WORKERD } from "../core/runtime.js";
@@ -19,6 +19,11 @@ const REQUEST_JOBS_MAX = 1000;
 const REQUEST_BYTES_MAX = 4 << 20;
 /** While this many requests are in flight, new jobs accumulate for the next one. */
 const IN_FLIGHT_MAX = 4;
+/** If commits are slow, a few jobs wait only this long for more. They are then sent, up to a higher limit. */
+const BATCHING_MS = 8;
+const SLOW_IN_FLIGHT_MAX = 32;
+const FEW_JOBS = 128;
+const FEW_BYTES = 64 << 10;
 const PENDING_JOBS_MAX = 100_000;
 const PENDING_BYTES_MAX = 256 << 20;
 
@@ -58,11 +63,16 @@ function takeRequest(queue: Item[]): Item[] {
   return queue.splice(0, count);
 }
 
+function isSmall(queue: Item[]): boolean {
+  return queue.length < FEW_JOBS && queue.reduce((bytes, item) => bytes + item.json.length, 0) < FEW_BYTES;
+}
+
 export class Producer {
   readonly #queue: Item[] = [];
   readonly #deliveries = new Set<Promise<void>>();
   #inFlight = 0;
   #flushScheduled = false;
+  #batching: ReturnType<typeof setTimeout> | undefined;
   #pendingJobs = 0;
   #pendingBytes = 0;
 
@@ -145,15 +155,24 @@ export class Producer {
   }
 
   #flush(): void {
-    while (this.#queue.length > 0 && this.#inFlight < IN_FLIGHT_MAX) {
-      this.#inFlight++;
-      // Jobs that wait for a retry do not count as in flight, so one tenant's quota does not delay other jobs.
-      const first = this.#attempt(takeRequest(this.#queue), false).finally(() => {
-        this.#inFlight--;
-        this.#scheduleFlush();
-      });
-      void this.#track(this.#retry(first, false));
-    }
+    while (this.#queue.length > 0 && this.#inFlight < IN_FLIGHT_MAX) this.#send();
+    if (this.#queue.length === 0) return;
+    this.#batching ??= setTimeout(() => {
+      this.#batching = undefined;
+      if (isSmall(this.#queue) && this.#inFlight < SLOW_IN_FLIGHT_MAX) this.#send();
+    }, BATCHING_MS);
+  }
+
+  #send(): void {
+    clearTimeout(this.#batching);
+    this.#batching = undefined;
+    this.#inFlight++;
+    // Jobs that wait for a retry do not count as in flight, so one tenant's quota does not delay other jobs.
+    const first = this.#attempt(takeRequest(this.#queue), false).finally(() => {
+      this.#inFlight--;
+      this.#scheduleFlush();
+    });
+    void this.#track(this.#retry(first, false));
   }
 
   async #deliverInOrder(queue: Item[], atomic: boolean): Promise<void> {

@@ -1,4 +1,4 @@
-//! Tests linearizable reads on a leader that has been cut off from its followers.
+//! Tests linearizable reads and proposals on a leader whose messages are delayed.
 
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 
@@ -51,8 +51,7 @@ async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut gate: watc
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn delayed_acknowledgements_do_not_confirm_a_later_read() {
+async fn start_behind_proxies() -> (Cluster, BTreeMap<u64, Proxy>) {
     let mut cluster = Cluster::new(3);
     // No election may start while the test holds messages back.
     cluster.change = |options| {
@@ -66,6 +65,40 @@ async fn delayed_acknowledgements_do_not_confirm_a_later_read() {
         proxies.insert(member.id, Proxy::start(listener, node));
     }
     cluster.start_all().await;
+    (cluster, proxies)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn small_entries_do_not_wait_for_slow_commits() {
+    let (mut cluster, proxies) = start_behind_proxies().await;
+    let leader = cluster.raft(cluster.leader().await).clone();
+    let follower = cluster.raft(leader.node() % 3 + 1).clone();
+    enqueue(&follower, 1).await.unwrap();
+    for proxy in proxies.values() {
+        proxy.responses.send_replace(false);
+    }
+    let mut calls = Vec::new();
+    for job in 2..6 {
+        let (before, follower) = (leader.status().last_log_index, follower.clone());
+        calls.push(tokio::spawn(async move { enqueue(&follower, job).await }));
+        eventually("the leader to append the job", || {
+            leader.status().last_log_index > before
+        })
+        .await;
+    }
+    for proxy in proxies.values() {
+        proxy.responses.send_replace(true);
+    }
+    for call in calls {
+        call.await.unwrap().unwrap();
+    }
+    drop((leader, follower));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn delayed_acknowledgements_do_not_confirm_a_later_read() {
+    let (mut cluster, proxies) = start_behind_proxies().await;
     let leader = cluster.raft(cluster.leader().await).clone();
     let followers: Vec<_> = (1..=3).filter(|id| *id != leader.node()).collect();
     enqueue(&leader, 1).await.unwrap();
