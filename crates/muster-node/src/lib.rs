@@ -53,6 +53,7 @@ mod watch;
 
 pub use error::Error;
 pub use feed::{FollowedJob, JobChanges, JobFeed};
+pub use fetch::FetchIf;
 pub use hub::NodeHub;
 pub use local::{
     EmbeddedWorker, HandlerError, HandlerRegistry, HttpWorkerOptions, JobContext, Secret, WebhookBody, WebhookDelivery,

@@ -17,7 +17,7 @@ use crate::consensus::SharedConsensus;
 use crate::context::Context;
 use crate::error::Error;
 use crate::feed::JobFeed;
-use crate::fetch::{Polls, fetch, report as report_attempt};
+use crate::fetch::{FetchIf, Polls, fetch, report as report_attempt, try_fetch};
 use crate::hub::NodeHub;
 use crate::local::HandlerRegistry;
 use crate::notes::{NoteRecipient, Notes, queue_note};
@@ -144,6 +144,19 @@ impl Node {
         until: Instant,
     ) -> Result<Vec<Assignment>, Error> {
         fetch(&self.inner.context, worker, lease_for, repeatable, until).await
+    }
+
+    /// Like [`Self::fetch`], but does not wait for jobs. This node's state may be stale, because the log decides which
+    /// jobs are leased, but an empty result then does not prove that none is available.
+    pub async fn try_fetch(
+        &self,
+        worker: &SessionHello,
+        lease_for: Millis,
+        repeatable: Option<SessionId>,
+        condition: FetchIf,
+        deadline: Instant,
+    ) -> Result<Vec<Assignment>, Error> {
+        try_fetch(&self.inner.context, worker, lease_for, repeatable, condition, deadline).await
     }
 
     /// Reports the outcome of an attempt, whichever node delivered its lease.

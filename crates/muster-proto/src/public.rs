@@ -11350,11 +11350,22 @@ pub struct FetchJobsRequest {
     pub confirms_starts: bool,
     #[prost(bool, tag = "9")]
     pub reports_signals: bool,
+    #[prost(message, repeated, tag = "10")]
+    pub reports: ::prost::alloc::vec::Vec<AttemptReport>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchJobsResponse {
     #[prost(message, repeated, tag = "1")]
     pub jobs: ::prost::alloc::vec::Vec<LeasedJob>,
+    #[prost(message, repeated, tag = "2")]
+    pub reports: ::prost::alloc::vec::Vec<ReportResult>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportResult {
+    #[prost(enumeration = "JobState", tag = "1")]
+    pub state: i32,
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<ItemError>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportAttemptRequest {

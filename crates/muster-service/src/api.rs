@@ -7,7 +7,7 @@ use muster_core::{Command, Name, Reply, RequestId, TenantId, TenantView};
 use muster_node::Node;
 use muster_object_storage::{Backups, Payloads};
 use muster_raft::Raft;
-use muster_store::StateStore;
+use muster_store::{SpaceLevel, StateStore};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -28,6 +28,9 @@ use crate::services::tenants::lifecycle::PurgeCounts;
 /// The maximum number of open streams on a node that each watch many jobs. Each stream adds work for every state
 /// change.
 const FOLLOWS_MAX: usize = 100;
+
+/// A node confirms its state once per second, so an older state indicates a fault.
+const RECENT_STATE_AGE: Duration = Duration::from_secs(2);
 
 /// The state shared by the handlers of all API calls: the node, its options and its limits on calls in flight. Cheap to
 /// clone.
@@ -222,6 +225,13 @@ impl Api {
     /// Waits until this node's state includes every change that was acknowledged before the call.
     pub(crate) async fn linearize(&self, deadline: Instant) -> Result<(), Error> {
         Ok(self.raft().linearize(deadline).await?)
+    }
+
+    /// Returns whether this node has recently been up to date, and can therefore expect to apply the commands that it
+    /// proposes.
+    pub(crate) fn is_keeping_up(&self) -> bool {
+        let is_recent = self.raft().freshness().age.is_some_and(|age| age < RECENT_STATE_AGE);
+        is_recent && self.raft().store().room() != SpaceLevel::Out
     }
 
     /// Looks up a tenant in this node's state. An unknown tenant may have just been created through another node, so

@@ -5,7 +5,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use muster_client::{AttemptEnd, Enqueue, JobState, RawJob};
+use muster_client::{AttemptEnd, Enqueue, JobState, OrderingPolicy, RawJob};
 use muster_tests::{Cluster, call_json};
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -32,6 +32,25 @@ fn done(job: &Value) -> Value {
     let mut report = lease(job);
     report["succeeded"] = json!({ "resultJson": { "pages": 3 } });
     json!({ "report": report })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fetch_with_reports_receives_the_unblocked_job_and_can_be_repeated() {
+    let cluster = Cluster::start().await;
+    let (client, follower) = (cluster.client().await, cluster.address(cluster.leader().await % 3 + 1));
+    let options = Enqueue::new().ordered("account", OrderingPolicy::Strict);
+    let print = || client.enqueue_raw(RawJob::new("print", "{}"), options.clone());
+    let (_, second) = (print().await.unwrap(), print().await.unwrap());
+    let first = fetch(&follower, "60s").await;
+    let reports = [lease(&first), done(&first)["report"].take()];
+    let request = json!({ "kinds": [{ "kind": "print" }], "wait": "60s", "reports": reports });
+
+    let response = call(&follower, "FetchJobs", request.clone()).await;
+    assert_eq!(response["reports"][0]["error"]["field"], "report.outcome", "{response}");
+    assert_eq!(response["reports"][1], json!({ "state": "JOB_STATE_SUCCEEDED" }));
+    assert_eq!(response["jobs"][0]["id"], json!(second.id));
+    let repeated = call(&follower, "FetchJobs", request).await;
+    assert_eq!((&repeated["reports"][1], &repeated["jobs"]), (&json!({}), &Value::Null));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -102,6 +121,11 @@ async fn lease_is_valid_on_any_node_and_expires_without_heartbeats() {
             "FetchJobs",
             json!({ "kinds": [{ "kind": "print" }], "leaseFor": "0.5s" }),
             "lease_for is 500 ms",
+        ),
+        (
+            "FetchJobs",
+            json!({ "kinds": [{ "kind": "print" }], "reports": vec![done(&again)["report"].take(); 101] }),
+            "reports is 101",
         ),
         ("ReportAttempt", json!({}), "report.fence"),
         ("ReportAttempt", json!({ "report": lease(&again) }), "report.outcome"),

@@ -105,6 +105,7 @@ impl Client {
             name: wanted.name.clone(),
             confirms_starts: false,
             reports_signals: false,
+            reports: Vec::new(),
         };
         // Allow extra time for the cluster to lease the jobs and send the response.
         let time = wanted

@@ -2880,10 +2880,17 @@ export type FetchJobsRequest = {
   name?: string;
   confirmsStarts?: boolean;
   reportsSignals?: boolean;
+  reports?: AttemptReport[];
 };
 
 export type FetchJobsResponse = {
   jobs?: LeasedJob[];
+  reports?: ReportResult[];
+};
+
+export type ReportResult = {
+  state?: JobState;
+  error?: ItemError;
 };
 
 export type ReportAttemptRequest = {

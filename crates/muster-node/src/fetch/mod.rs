@@ -49,8 +49,9 @@ pub(crate) async fn fetch(
         return by_session::fetch(context, worker, lease_for, until).await;
     }
     let has_jobs = |id| read(context.consensus.as_ref(), |core| !core.assignments(id).is_empty()) == Some(true);
+    let deadline = || Instant::now() + FETCH_TIMEOUT;
     if repeatable.is_some_and(has_jobs) {
-        return lease(context, &worker, lease_for, repeatable).await;
+        return lease(context, &worker, lease_for, repeatable, deadline()).await;
     }
     let poll = Poll::new(context, poller_id(&worker.name, &worker.class), &worker.class);
     let (mut stopping, mut drained) = (context.stopping.subscribe(), context.hub.drained());
@@ -66,7 +67,7 @@ pub(crate) async fn fetch(
             claim = poll.claim() => Some(claim.ok_or(Error::Stopping)?),
         };
         if claim.is_some() {
-            let jobs = lease(context, &worker, lease_for, repeatable).await?;
+            let jobs = lease(context, &worker, lease_for, repeatable, deadline()).await?;
             if !jobs.is_empty() {
                 return Ok(jobs);
             }
@@ -77,6 +78,43 @@ pub(crate) async fn fetch(
             return Ok(Vec::new());
         }
     }
+}
+
+/// When a fetch that does not wait proposes its command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FetchIf {
+    /// Only if this node's state has jobs that no other call is fetching.
+    JobsAreKnown,
+    /// In any case, because commands in flight may make jobs available.
+    Always,
+}
+
+/// Leases jobs to a polling worker without waiting for any. See [`crate::Node::try_fetch`].
+pub(crate) async fn try_fetch(
+    context: &Arc<Context>,
+    worker: &SessionHello,
+    lease_for: Millis,
+    repeatable: Option<SessionId>,
+    condition: FetchIf,
+    deadline: Instant,
+) -> Result<Vec<Assignment>, Error> {
+    let is_leaving = *context.stopping.borrow() || (context.hub.is_drained() && !worker.class.sqs_only);
+    if is_leaving || context.options.is_read_only || !context.has(Feature::LeaseCommands) {
+        return Ok(Vec::new());
+    }
+    let poll = Poll::new(context, poller_id(&worker.name, &worker.class), &worker.class);
+    let claim = poll.try_claim(true);
+    if claim.is_none() && condition == FetchIf::JobsAreKnown {
+        return Ok(Vec::new());
+    }
+    lease(
+        context,
+        worker,
+        lease_for,
+        repeatable,
+        deadline.min(Instant::now() + FETCH_TIMEOUT),
+    )
+    .await
 }
 
 /// A guard that returns the jobs leased to a `FetchJobs` call to their queues if the call fails or its caller
@@ -99,11 +137,9 @@ async fn lease(
     worker: &SessionHello,
     lease_for: Millis,
     repeatable: Option<SessionId>,
+    deadline: Instant,
 ) -> Result<Vec<Assignment>, Error> {
-    let (id, deadline) = (
-        repeatable.unwrap_or_else(|| SessionId(rand::random())),
-        Instant::now() + FETCH_TIMEOUT,
-    );
+    let id = repeatable.unwrap_or_else(|| SessionId(rand::random()));
     let mut applied = context.consensus.applied();
     // The borrow must end before the state is locked, or it would block the Raft thread.
     let proposed_after = *applied.borrow();

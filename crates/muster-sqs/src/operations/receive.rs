@@ -1,6 +1,7 @@
 //! `ReceiveMessage`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use muster_core::ranges::SQS_BATCH_MAX;
@@ -41,7 +42,8 @@ struct Message {
 }
 
 pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<Response> {
-    let queue = context.call.current_queue(request.queue()?).await?;
+    let (call, name) = (&context.call, request.queue()?);
+    let known = call.queue(name).await?;
     let count = number(
         "MaxNumberOfMessages",
         request.max_number_of_messages,
@@ -56,15 +58,32 @@ pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<R
     let attempt = request
         .receive_request_attempt_id
         .as_deref()
-        .filter(|_| queue.is_fifo());
+        .filter(|_| known.is_fifo());
     let attempt = message::id("ReceiveRequestAttemptId", attempt)?;
-    let options = ReceiveOptions {
+    let visibility = |queue: &SqsQueueRow| u64::from(visibility.unwrap_or_else(|| VISIBILITY.number(queue))) * 1_000;
+    let options = |queue: &SqsQueueRow, wait| ReceiveOptions {
         messages_max: count.unwrap_or(1),
-        visibility: u64::from(visibility.unwrap_or_else(|| VISIBILITY.number(&queue))) * 1_000,
-        wait: Duration::from_secs(wait.unwrap_or_else(|| WAIT.number(&queue)).into()),
+        visibility: visibility(queue),
+        wait,
         attempt: attempt.as_deref(),
     };
-    let jobs = context.call.receive(&queue, options).await?;
+    // A receive that finds messages brings this node up to date, which saves a round trip before it.
+    let mut jobs = match visibility(&known) {
+        0 => Vec::new(),
+        _ => call.receive(&known, options(&known, None)).await?,
+    };
+    let queue = if jobs.is_empty() {
+        let queue = call.current_queue(name).await?;
+        let wait = Duration::from_secs(wait.unwrap_or_else(|| WAIT.number(&queue)).into());
+        jobs = call.receive(&queue, options(&queue, Some(wait))).await?;
+        queue
+    } else {
+        let queue = call.known_queue(name).unwrap_or_else(|| Arc::clone(&known));
+        if visibility(&queue) != visibility(&known) {
+            call.set_visibility(&queue, &jobs, visibility(&queue)).await?;
+        }
+        queue
+    };
     let messages = jobs.iter().filter_map(|job| message_of(context, &request, &queue, job));
     Ok(Response {
         messages: messages.collect(),

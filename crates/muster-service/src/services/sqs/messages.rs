@@ -7,7 +7,7 @@ use muster_core::{
     Assignment, Enqueued, HandleOutcome, HandleRequest, HandleRequests, JobId, JobSpec, KindVersions, Millis, Name,
     Refusal, Reply, Right, SessionId, SqsMessage, SqsQueueRow, WorkerClass,
 };
-use muster_node::SessionHello;
+use muster_node::{FetchIf, SessionHello};
 use muster_proto::v1;
 use serde::de::IgnoredAny;
 use tokio::time::Instant;
@@ -39,8 +39,8 @@ pub struct ReceiveOptions<'a> {
     pub messages_max: u32,
     /// The time for which the received messages are invisible.
     pub visibility: Millis,
-    /// The maximum time to wait for the first message.
-    pub wait: Duration,
+    /// The maximum time to wait for the first message. With `None`, only the messages that this node knows are received.
+    pub wait: Option<Duration>,
     /// An id with which a repeated receive returns the same messages while they are invisible.
     pub attempt: Option<&'a str>,
 }
@@ -144,7 +144,8 @@ impl SqsCall {
         }
     }
 
-    /// Receives messages. `queue` must come from [`SqsCall::current_queue`], so that an empty result is accurate.
+    /// Receives messages. An empty result is accurate only with a wait and a queue from [`SqsCall::current_queue`]. After
+    /// any other result, [`SqsCall::known_queue`] includes every change that was acknowledged before the call.
     pub fn receive<'a>(
         &'a self,
         queue: &'a SqsQueueRow,
@@ -174,27 +175,56 @@ impl SqsCall {
             let lease_for = Some(options.visibility)
                 .filter(|time| *time != 0)
                 .unwrap_or(BRIEF_LEASE);
-            let until = self.started + options.wait;
+            let (node, repeatable) = (self.api.node(), options.attempt.map(session));
+            let fetch = async {
+                if let Some(wait) = options.wait {
+                    return node.fetch(consumer, lease_for, repeatable, self.started + wait).await;
+                }
+                if !self.api.is_keeping_up() {
+                    return Ok(Vec::new());
+                }
+                node.try_fetch(
+                    &consumer,
+                    lease_for,
+                    repeatable,
+                    FetchIf::JobsAreKnown,
+                    self.caller.deadline,
+                )
+                .await
+            };
             let messages = tokio::select! {
-                messages = self.api.node().fetch(consumer, lease_for, options.attempt.map(session), until) => match messages {
+                biased;
+                error = self.caller.access.clone().credential_invalidated() => return Err(error),
+                messages = fetch => match messages {
                     // Celery's worker exits if a receive fails.
                     Err(muster_node::Error::Stopping) => Vec::new(),
                     messages => messages?,
                 },
-                error = self.caller.access.clone().credential_invalidated() => return Err(error),
             };
             if options.visibility == 0 && !messages.is_empty() {
-                let release = |message: &Assignment| HandleRequest {
-                    job: message.spec.id,
-                    lease: message.lease,
-                    visibility: Some(0),
-                };
-                let deadline = Instant::now() + self.api.call_timeout();
-                self.propose_requests(queue, messages.iter().map(release).collect(), deadline)
-                    .await?;
+                self.set_visibility(queue, &messages, 0).await?;
             }
             Ok(messages)
         })
+    }
+
+    /// Changes the visibility timeout of messages that this call has received.
+    pub fn set_visibility<'a>(
+        &'a self,
+        queue: &'a SqsQueueRow,
+        messages: &[Assignment],
+        visibility: Millis,
+    ) -> CallFuture<'a, ()> {
+        let change = |message: &Assignment| HandleRequest {
+            job: message.spec.id,
+            lease: message.lease,
+            visibility: Some(visibility),
+        };
+        let (requests, deadline) = (
+            messages.iter().map(change).collect(),
+            Instant::now() + self.api.call_timeout(),
+        );
+        Box::pin(async move { self.propose_requests(queue, requests, deadline).await.map(drop) })
     }
 
     /// Returns the worker name under which the caller appears: `sqs`, followed by the name of its API key.

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use muster_core::ranges::LEASE_FOR;
 use muster_core::{ReportReply, Right};
+use muster_node::FetchIf;
 use muster_proto::v1;
 use tokio::time::Instant;
 
@@ -12,9 +14,12 @@ use crate::bounds::{FETCH_WAIT_DEFAULT, FETCH_WAIT_MAX};
 use crate::caller::access::Access;
 use crate::caller::deadline;
 use crate::caller::{CallContext, Caller};
-use crate::errors::Error;
+use crate::errors::{Error, Reason, Violation};
 use crate::services::workers::children;
 use crate::{convert, validate};
+
+/// The maximum number of reports in one `FetchJobs` call.
+const REPORTS_MAX: usize = 100;
 
 impl Api {
     pub(crate) async fn fetch_jobs(
@@ -31,25 +36,49 @@ impl Api {
     async fn fetch(
         &self,
         access: &Access,
-        request: v1::FetchJobsRequest,
+        mut request: v1::FetchJobsRequest,
         until: Instant,
     ) -> Result<v1::FetchJobsResponse, Error> {
         let wait = validate::span("wait", request.wait.as_ref(), 0, FETCH_WAIT_MAX, FETCH_WAIT_DEFAULT)?;
         let (least, most) = (*LEASE_FOR.start(), *LEASE_FOR.end());
         let lease_for = validate::span("lease_for", request.lease_for.as_ref(), least, most, 0)?;
+        let reports = std::mem::take(&mut request.reports);
+        if reports.len() > REPORTS_MAX {
+            let (given, allowed) = (format!("{} reports", reports.len()), format!("at most {REPORTS_MAX}"));
+            return Err(Violation::new(Reason::OutOfRange, "reports", given, allowed).into());
+        }
         let worker = validate::fetch(request, &access.tenant)?;
         let soon = until.min(Instant::now() + self.call_timeout());
         access.check(Right::Work, &access.tenant)?;
         self.tenant_id(&access.tenant, soon).await?;
         self.await_second_release(soon).await;
-        // An empty response is decided from this node's state, which must contain every acknowledged job.
-        self.linearize(soon).await?;
-        let until = until.min(Instant::now() + Duration::from_millis(wait));
-        let mut invalidated = std::pin::pin!(access.clone().credential_invalidated());
-        let jobs = tokio::select! {
-            jobs = self.node().fetch(worker, lease_for, None, until) => jobs?,
-            // The caller's credential was revoked or expired during the wait.
-            error = &mut invalidated => return Err(error),
+        let try_fetch = async |condition| {
+            if !self.is_keeping_up() {
+                return Ok(Vec::new());
+            }
+            self.node().try_fetch(&worker, lease_for, None, condition, soon).await
+        };
+        let fetch = async {
+            if !reports.is_empty() {
+                // The reports are proposed first, so that the fetch receives the jobs that they unblock.
+                let results = join_all(reports.into_iter().map(|report| self.report_item(access, report, soon)));
+                let (results, jobs) = tokio::join!(biased; results, try_fetch(FetchIf::Always));
+                return Ok((results, jobs?));
+            }
+            let mut jobs = try_fetch(FetchIf::JobsAreKnown).await?;
+            if jobs.is_empty() {
+                // An empty response is decided from this node's state, which must contain every acknowledged job.
+                self.linearize(soon).await?;
+                let until = until.min(Instant::now() + Duration::from_millis(wait));
+                jobs = self.node().fetch(worker.clone(), lease_for, None, until).await?;
+            }
+            Ok::<_, Error>((Vec::new(), jobs))
+        };
+        let (reports, jobs) = tokio::select! {
+            biased;
+            // The caller's credential was revoked or expired during the call.
+            error = access.clone().credential_invalidated() => return Err(error),
+            fetched = fetch => fetched?,
         };
         let now = self.raft().clock();
         let leased = |job| {
@@ -61,39 +90,53 @@ impl Api {
         };
         Ok(v1::FetchJobsResponse {
             jobs: jobs.iter().map(leased).collect(),
+            reports,
         })
+    }
+
+    async fn report_item(&self, access: &Access, report: v1::AttemptReport, deadline: Instant) -> v1::ReportResult {
+        let result = self.report(access, Some(report), deadline).await;
+        v1::ReportResult {
+            error: result.as_ref().err().map(Error::item),
+            state: result.unwrap_or_default(),
+        }
     }
 
     pub(crate) async fn report_attempt(
         &self,
         caller: Caller,
-        mut request: v1::ReportAttemptRequest,
+        request: v1::ReportAttemptRequest,
     ) -> Result<v1::ReportAttemptResponse, Error> {
-        let children = request.report.as_mut().and_then(children::take);
-        let mut report = validate::unary_report(request.report)?;
+        let state = self.report(&caller.access, request.report, caller.deadline).await?;
+        Ok(v1::ReportAttemptResponse { state })
+    }
+
+    /// Commits the outcome of an attempt, and returns the job's new `JobState`, which is unspecified for a duplicate.
+    async fn report(
+        &self,
+        access: &Access,
+        mut given: Option<v1::AttemptReport>,
+        deadline: Instant,
+    ) -> Result<i32, Error> {
+        let children = given.as_mut().and_then(children::take);
+        let mut report = validate::unary_report(given)?;
         self.adapt_reports_to_level(std::slice::from_mut(&mut report));
         if let Some(children) = children {
-            let added = self
-                .add_children(&caller.access, &mut report, children, caller.deadline)
-                .await;
+            let added = self.add_children(access, &mut report, children, deadline).await;
             added.map_err(|error| error.within("report"))?;
         }
         let (job, lease) = (report.job, report.lease);
         let mut reports = vec![report];
         // Treat a job that the caller may not run as if it were not running.
-        caller.access.take_foreign(&mut reports);
-        caller.access.extend_throttles(self.raft(), &mut reports);
+        access.take_foreign(&mut reports);
+        access.extend_throttles(self.raft(), &mut reports);
         let Some(report) = reports.pop() else {
             return Err(Error::LeaseLost { job, lease });
         };
-        match self.node().report(report, caller.deadline).await? {
-            ReportReply::Accepted(state) => Ok(v1::ReportAttemptResponse {
-                state: convert::state(state),
-            }),
-            ReportReply::SuccessStored => Ok(v1::ReportAttemptResponse {
-                state: v1::JobState::Available.into(),
-            }),
-            ReportReply::Repeated => Ok(v1::ReportAttemptResponse::default()),
+        match self.node().report(report, deadline).await? {
+            ReportReply::Accepted(state) => Ok(convert::state(state)),
+            ReportReply::SuccessStored => Ok(v1::JobState::Available.into()),
+            ReportReply::Repeated => Ok(v1::JobState::Unspecified.into()),
             ReportReply::LeaseLost => Err(Error::LeaseLost { job, lease }),
         }
     }

@@ -431,7 +431,7 @@ class StopAttempt(_message.Message):
     def __init__(self, job_id: _Optional[str] = ..., fence: _Optional[int] = ..., reason: _Optional[_Union[StopAttempt.Reason, str]] = ...) -> None: ...
 
 class FetchJobsRequest(_message.Message):
-    __slots__ = ("kinds", "queues", "labels", "slots", "wait", "lease_for", "name", "confirms_starts", "reports_signals")
+    __slots__ = ("kinds", "queues", "labels", "slots", "wait", "lease_for", "name", "confirms_starts", "reports_signals", "reports")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -448,6 +448,7 @@ class FetchJobsRequest(_message.Message):
     NAME_FIELD_NUMBER: _ClassVar[int]
     CONFIRMS_STARTS_FIELD_NUMBER: _ClassVar[int]
     REPORTS_SIGNALS_FIELD_NUMBER: _ClassVar[int]
+    REPORTS_FIELD_NUMBER: _ClassVar[int]
     kinds: _containers.RepeatedCompositeFieldContainer[WorkerKind]
     queues: _containers.RepeatedScalarFieldContainer[str]
     labels: _containers.ScalarMap[str, str]
@@ -457,13 +458,24 @@ class FetchJobsRequest(_message.Message):
     name: str
     confirms_starts: bool
     reports_signals: bool
-    def __init__(self, kinds: _Optional[_Iterable[_Union[WorkerKind, _Mapping]]] = ..., queues: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., slots: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., lease_for: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., name: _Optional[str] = ..., confirms_starts: bool = ..., reports_signals: bool = ...) -> None: ...
+    reports: _containers.RepeatedCompositeFieldContainer[AttemptReport]
+    def __init__(self, kinds: _Optional[_Iterable[_Union[WorkerKind, _Mapping]]] = ..., queues: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., slots: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., lease_for: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., name: _Optional[str] = ..., confirms_starts: bool = ..., reports_signals: bool = ..., reports: _Optional[_Iterable[_Union[AttemptReport, _Mapping]]] = ...) -> None: ...
 
 class FetchJobsResponse(_message.Message):
-    __slots__ = ("jobs",)
+    __slots__ = ("jobs", "reports")
     JOBS_FIELD_NUMBER: _ClassVar[int]
+    REPORTS_FIELD_NUMBER: _ClassVar[int]
     jobs: _containers.RepeatedCompositeFieldContainer[LeasedJob]
-    def __init__(self, jobs: _Optional[_Iterable[_Union[LeasedJob, _Mapping]]] = ...) -> None: ...
+    reports: _containers.RepeatedCompositeFieldContainer[ReportResult]
+    def __init__(self, jobs: _Optional[_Iterable[_Union[LeasedJob, _Mapping]]] = ..., reports: _Optional[_Iterable[_Union[ReportResult, _Mapping]]] = ...) -> None: ...
+
+class ReportResult(_message.Message):
+    __slots__ = ("state", "error")
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    state: _jobs_pb2.JobState
+    error: _jobs_pb2.ItemError
+    def __init__(self, state: _Optional[_Union[_jobs_pb2.JobState, str]] = ..., error: _Optional[_Union[_jobs_pb2.ItemError, _Mapping]] = ...) -> None: ...
 
 class ReportAttemptRequest(_message.Message):
     __slots__ = ("report",)
