@@ -72,6 +72,15 @@ def test_success_is_reported_once(site, queue):
     assert runs(site.directory / "calls").count("ReportAttemptRequest") == 1
 
 
+def test_reports_travel_with_the_next_fetch(site, queue):
+    results = [site.add.apply_async((1, 2), queue=queue, ignore_result=True) for _ in range(4)]
+    (site.directory / "calls").unlink(missing_ok=True)
+    with site.worker("--queues", queue, "--concurrency=1", "--prefetch-multiplier=1", "--include=celery_call_log"):
+        jobs = [site.handle(result).wait(TIMEOUT) for result in results]
+    assert [(job.state, job.attempts) for job in jobs] == [("succeeded", 1)] * 4
+    assert "ReportAttemptRequest" not in runs(site.directory / "calls")
+
+
 def test_large_result_binary_message_and_custom_id(site):
     result = site.text.apply_async((300_000,), compression="zlib", task_id="report 17")
     assert result.get(**WAIT) == "x" * 300_000

@@ -50,12 +50,14 @@ class _Gate:
         finally:
             active.discard(token)
 
+    def is_forking(self) -> bool:
+        """Whether a fork or a series of forks is in progress."""
+        return bool(self._forking_threads) or time.monotonic() < self._forked_at + _SERIES_GAP_SECONDS
+
     async def let_forks_pass(self, timeout: float) -> None:
         """Delays a slow call that cannot be cancelled, for which each fork of a series would otherwise wait in turn."""
         deadline = time.monotonic() + timeout
-        while (now := time.monotonic()) < deadline and (
-            self._forking_threads or now < self._forked_at + _SERIES_GAP_SECONDS
-        ):
+        while time.monotonic() < deadline and self.is_forking():
             await asyncio.sleep(_SERIES_GAP_SECONDS / 10)
 
     def start(self, begin: Callable[[], Any], interruptible: bool) -> Any:

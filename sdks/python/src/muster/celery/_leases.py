@@ -39,6 +39,8 @@ _FETCH_MAX = 100
 _LEASES_MAX = 10_000
 _CLOSE_SECONDS = 10
 _FORKS_SECONDS = 5
+#: How long reports are sent on their own after a node of release 0.4 has ignored the reports of a fetch.
+_OLD_NODE_SECONDS = 60
 _REQUEUED = b'{"redelivered":true}'
 
 
@@ -139,6 +141,12 @@ class Fetcher:
         self._exclusive = [pb.ISOLATION_WORKER] if separate_processes else [pb.ISOLATION_WORKER, pb.ISOLATION_PROCESS]
         self._held: dict[Lease, asyncio.Task[None]] = {}
         self._stopping = False
+        self._is_fetching = False
+        #: Whether the last fetch filled all of its slots, so that the next one will probably find tasks too.
+        self._has_backlog = False
+        self._separate_reports_until = 0.0
+        #: The reports for the next fetch, and a task that returns the indexes of the reports that it committed.
+        self._exchange: tuple[list[pb.AttemptReport], asyncio.Task[set[int]]] | None = None
 
     def start(self, prepare: Callable[[], Awaitable[None]], pollers: list[Poller]) -> None:
         """Fetches no task until `prepare` has succeeded or has been rejected permanently."""
@@ -189,17 +197,19 @@ class Fetcher:
         try:
             await self._prepare(prepare)
             polls = [asyncio.create_task(self._poll(poller)) for poller in pollers]
+            self._is_fetching = True
             while not self._stopping:
-                free = min(self._prefetch() or _LEASES_MAX, _LEASES_MAX) - len(self._held)
-                if free > 0 and not self._is_isolating():
+                if (free := self._free_slots()) > 0 and not self._is_isolating():
                     await self._fetch_tasks(min(free, _FETCH_MAX))
                 else:
                     await asyncio.wait(self._held.values(), timeout=_POLL_SECONDS, return_when=asyncio.FIRST_COMPLETED)
         except Exception as error:
             self._deliver(error)
+        self._is_fetching = False
         for poll in polls:
             poll.cancel()
-        await asyncio.gather(*self._held.values())
+        while self._held:
+            await asyncio.gather(*self._held.values())
 
     async def _prepare(self, prepare: Callable[[], Awaitable[None]]) -> None:
         while not self._stopping:
@@ -221,6 +231,9 @@ class Fetcher:
                 log.warning("Cannot %s; retrying: %r", poller.purpose, error)
             await asyncio.sleep(poller.interval)
 
+    def _free_slots(self) -> int:
+        return min(self._prefetch() or _LEASES_MAX, _LEASES_MAX) - len(self._held)
+
     def _is_isolating(self) -> bool:
         return any(lease.exclusive for lease in self._held)
 
@@ -231,19 +244,22 @@ class Fetcher:
         wait = _POLL_SECONDS + self._connection.config.attempt_timeout
         return await arun(self._connection.call(request, response, wait=wait))
 
-    async def _fetch_tasks(self, slots: int) -> None:
-        request = pb.FetchJobsRequest(
+    def _request_for_tasks(self, slots: int) -> pb.FetchJobsRequest:
+        return pb.FetchJobsRequest(
             kinds=[pb.WorkerKind(kind="*", min_version=VERSION, max_version=VERSION)],
             queues=list(self._queues),
             slots=slots,
-            wait=check.duration("wait", _POLL_SECONDS),
             confirms_starts=True,
         )
+
+    async def _fetch_tasks(self, slots: int) -> None:
+        request = self._request_for_tasks(slots)
+        request.wait.CopyFrom(check.duration("wait", _POLL_SECONDS))
         if not request.queues:
             # An empty list would select every queue.
             return await asyncio.sleep(_POLL_SECONDS)
         try:
-            await self.fetch(request)
+            self._has_backlog = len(await self.fetch(request)) == slots
         except ClusterError as error:
             if not is_transient(error):
                 raise
@@ -254,12 +270,16 @@ class Fetcher:
         """Leases jobs on behalf of this worker and delivers them."""
         if self._is_isolating() or not self._queues:
             return []
+        return (await self._fetch(request))[0]
+
+    async def _fetch(self, request: pb.FetchJobsRequest) -> tuple[list[Lease], pb.FetchJobsResponse]:
         request.labels.update(self._labels)
         request.lease_for.CopyFrom(check.duration("lease", self._lease_seconds))
         request.name = check.truncate(f"celery@{socket.gethostname()}:{os.getpid()}", 128)
+        response = await self._call(request, pb.FetchJobsResponse)
         leases = [
             Lease(job, self._connection.codec(job.tenant, job.kind), job.isolation in self._exclusive)
-            for job in (await self._call(request, pb.FetchJobsResponse)).jobs
+            for job in response.jobs
         ]
         for lease in leases:
             self._held[lease] = asyncio.create_task(self._hold(lease))
@@ -273,7 +293,40 @@ class Fetcher:
             if self._stopping or not queues or (lease.job.schema_version == VERSION and lease.job.queue not in queues):
                 lease.withdraw()
             self._deliver(lease)
-        return leases
+        return leases, response
+
+    async def _report_with_fetch(self, report: pb.AttemptReport) -> bool:
+        """Sends a report with the fetch that refills its slot. Returns false if it still has to be sent on its own."""
+        if not self._has_backlog or report.WhichOneof("outcome") not in ("succeeded", "failed"):
+            return False
+        if gate.is_forking() or time.monotonic() < self._separate_reports_until:
+            return False
+        if self._exchange is None or len(self._exchange[0]) == _FETCH_MAX:
+            reports: list[pb.AttemptReport] = []
+            self._exchange = reports, asyncio.create_task(self._report_and_fetch(reports))
+        reports, task = self._exchange
+        index = len(reports)
+        reports.append(report)
+        return index in await task
+
+    async def _report_and_fetch(self, reports: list[pb.AttemptReport]) -> set[int]:
+        self._exchange = None
+        # The finished leases are held until their replacements have arrived, so no other fetch counts their slots.
+        slots = len(reports) + min(self._free_slots(), 0)
+        if slots <= 0 or self._stopping or not self._is_fetching or not self._queues or self._is_isolating():
+            return set()
+        request = self._request_for_tasks(slots)
+        request.wait.FromSeconds(0)
+        request.reports.extend(reports)
+        try:
+            leases, response = await self._fetch(request)
+        except ClusterError:
+            self._has_backlog = False
+            return set()
+        self._has_backlog = len(leases) == slots
+        if not response.reports:
+            self._separate_reports_until = time.monotonic() + _OLD_NODE_SECONDS
+        return {index for index, result in enumerate(response.reports) if not result.HasField("error")}
 
     async def _hold(self, lease: Lease) -> None:
         renewal = asyncio.create_task(self._renew(lease))
@@ -307,7 +360,8 @@ class Fetcher:
                     await self._call(pb.HeartbeatRequest(note=note), pb.HeartbeatResponse)
                 if report.HasField("cancelled") and not lease.cancel_requested:
                     await self._call(jobs_pb2.CancelJobRequest(id=report.job_id), jobs_pb2.CancelJobResponse)
-                await self._call(pb.ReportAttemptRequest(report=report), pb.ReportAttemptResponse)
+                if lease.job.schema_version != VERSION or not await self._report_with_fetch(report):
+                    await self._call(pb.ReportAttemptRequest(report=report), pb.ReportAttemptResponse)
                 return
             except ClusterError as error:
                 # A custom strategy can report the success through the result backend without notice.
