@@ -641,8 +641,8 @@ pub struct Assignment {
     pub suspensions: u32,
     /// For a workflow job, the outcomes of its dependencies.
     pub parents: Vec<ParentEnd>,
-    /// The precaution that the worker must take before it runs the job. `None` unless the job has `fail_on_timeout` or is suspected of crashing
-    /// workers.
+    /// The precaution that the worker must take before it runs the job. `None` unless the job has `fail_on_timeout`
+    /// or is suspected of crashing workers.
     pub precaution: Option<Precaution>,
     /// The state of the job's durable function, apart from its steps.
     pub function: Option<Box<FunctionState>>,

@@ -665,23 +665,29 @@ pub struct SharedOrder {
     pub timer: Timestamp,
     /// Whether the limiter has waited for a free slot in vain, and now skips the tenants that have none.
     pub skips: bool,
-    /// The start that the limiter has reserved for a tenant that could not use its turn.
-    pub reserved: Option<ReservedStart>,
+    /// For a tenant that could not use its turn, the start that is or will be reserved for it.
+    pub reservation: Option<Reservation>,
     /// The earliest time of the limiter's next reservation.
     pub reserves_from: Timestamp,
 }
 
 /// One start that a shared limiter withholds from all tenants but one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReservedStart {
-    /// The tenant that may use the start.
-    pub tenant: TenantId,
-    /// The number of reserved tokens.
-    pub cost: u32,
-    /// When the start was reserved.
-    pub since: Timestamp,
-    /// When the reservation expires, unless it is renewed.
-    pub until: Timestamp,
+pub enum Reservation {
+    /// The limiter cannot spare the start yet.
+    Requested {
+        /// The number of tokens.
+        cost: u32,
+    },
+    /// The start is reserved.
+    Granted {
+        /// The number of tokens.
+        cost: u32,
+        /// When the start was reserved.
+        since: Timestamp,
+        /// When the reservation expires, unless it is renewed.
+        until: Timestamp,
+    },
 }
 
 impl SharedOrder {
@@ -691,7 +697,7 @@ impl SharedOrder {
         starts: 0,
         timer: 0,
         skips: false,
-        reserved: None,
+        reservation: None,
         reserves_from: 0,
     };
 }

@@ -1,6 +1,6 @@
 //! Tests how tenants share a limit, for generated weights and arrivals and behind a backlog on disk.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use muster_core::{
     AttemptOutcome, AttemptReport, Command, CommandBatch, Core, Event, Eviction, JobId, LEVEL_MAX, LeaseId, LimitLevel,
@@ -107,16 +107,9 @@ impl Bench {
 
     fn report(&mut self, jobs: Vec<(JobId, LeaseId, usize, bool)>) {
         self.credits += jobs.len() as u64;
-        let results = jobs.into_iter().map(|(job, lease, ..)| AttemptReport {
-            job,
-            lease,
-            outcome: AttemptOutcome::Succeeded {
-                result: [].as_slice().into(),
-            },
-        });
         let report = Command::Report {
             session: SESSION,
-            results: results.collect(),
+            results: successes(jobs),
             credit_total: self.credits,
         };
         self.apply(vec![Command::Tick, report]);
@@ -150,6 +143,74 @@ impl Bench {
         }
         self.twin.core.check_invariants().unwrap();
     }
+}
+
+/// Simulates tenants that each have their own worker with one slot, which always has an unlimited job of `lengths[n]`
+/// steps to run. Tenant 0 saturates the limit on another worker. Returns the longest time for which each of the other
+/// tenants waited for a start under the limit, and tenant 0's number of starts.
+fn waits_with_busy_workers(
+    lengths: &[u64],
+    rate: Option<RateLimit>,
+    concurrency: u32,
+    steps: u64,
+) -> (Vec<u64>, usize) {
+    let mut bench = Bench::new(&vec![1; lengths.len() + 1], rate, concurrency);
+    let session = |number: usize| SessionId(number as u128 + 2);
+    let mut credits: Vec<u64> = std::iter::once(64).chain(lengths.iter().map(|_| 1)).collect();
+    bench.apply(vec![Command::CloseSession { session: SESSION }]);
+    for (number, slots) in credits.iter().enumerate() {
+        let mut spec = plain_session(session(number), *slots as u32);
+        (spec.class.tenants, spec.proposed_after) = (vec![tenant(number)], bench.twin.core.meta().applied);
+        bench.apply(vec![Command::OpenSession(Box::new(spec))]);
+        bench.enqueue(number, "mail", if number == 0 { 70 } else { 2 });
+        bench.enqueue(number, "other", if number == 0 { 0 } else { 2 });
+    }
+    let (mut since, mut longest) = (vec![0_u64; credits.len()], vec![0_u64; credits.len()]);
+    let (mut started_at, mut own_starts) = (BTreeMap::<JobId, u64>::new(), 0);
+    for step in 0..steps {
+        bench.now += 1_000;
+        bench.apply(vec![Command::Tick]);
+        for number in 0..credits.len() {
+            let is_due = |(job, _, tenant, is_limited): &(JobId, LeaseId, usize, bool)| {
+                let age = step - started_at.get(job).unwrap_or(&step);
+                *tenant == number && age >= if *is_limited { 1 } else { lengths[number - 1] }
+            };
+            let (finished, running): (VecDeque<_>, VecDeque<_>) = bench.running.drain(..).partition(is_due);
+            bench.running = running;
+            for (.., is_limited) in &finished {
+                bench.enqueue(number, if *is_limited { "mail" } else { "other" }, 1);
+            }
+            credits[number] += finished.len() as u64;
+            let (session, credit_total, results) = (session(number), credits[number], successes(finished));
+            bench.apply(vec![Command::Report {
+                session,
+                results,
+                credit_total,
+            }]);
+        }
+        for (job, ..) in &bench.running {
+            started_at.entry(*job).or_insert(step);
+        }
+        for number in bench.starts.drain(..) {
+            since[number] = step;
+            own_starts += usize::from(number == 0);
+        }
+        for (longest, since) in longest.iter_mut().zip(&since) {
+            *longest = (step - since).max(*longest);
+        }
+    }
+    bench.twin.core.check_invariants().unwrap();
+    (longest.split_off(1), own_starts)
+}
+
+fn successes(jobs: impl IntoIterator<Item = (JobId, LeaseId, usize, bool)>) -> Vec<AttemptReport> {
+    let result = || [].as_slice().into();
+    let report = |(job, lease, _, _)| AttemptReport {
+        job,
+        lease,
+        outcome: AttemptOutcome::Succeeded { result: result() },
+    };
+    jobs.into_iter().map(report).collect()
 }
 
 fn config() -> Config {
@@ -209,6 +270,17 @@ proptest! {
             prop_assert_eq!(running.count() as u32, 2 * weight, "tenant {}", number);
         }
         bench.twin.core.check_invariants().unwrap();
+    }
+
+    /// Half of the limit serves these tenants in turn, and each needs at most one job's length to use its reservation.
+    #[test]
+    fn tenants_with_busy_workers_wait_a_bounded_time(lengths in vec(2..30u64, 1..9), limit in 2..12u32, is_rate in any::<bool>()) {
+        let rate = RateLimit { count: limit, period: 1_000, burst: limit };
+        let (waits, own_starts) = waits_with_busy_workers(&lengths, is_rate.then_some(rate), if is_rate { 0 } else { limit }, 600);
+        let turns = (lengths.len() as u64).div_ceil(limit.div_ceil(2).into());
+        let bound = (turns + 2) * (lengths.iter().max().unwrap() + 2);
+        prop_assert!(waits.iter().all(|wait| *wait <= bound), "{waits:?} exceed {bound}");
+        prop_assert!(own_starts >= 150 * (limit as usize / 2), "tenant 0 has only {own_starts} starts");
     }
 
     #[test]

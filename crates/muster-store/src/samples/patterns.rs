@@ -61,8 +61,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
             starts: 6,
             timer: 7,
             skips: true,
-            reserved: Some(ReservedStart {
-                tenant: TenantId(4),
+            reservation: Some(Reservation::Granted {
                 cost: 8,
                 since: 1,
                 until: 9,

@@ -204,10 +204,10 @@ impl Core {
                 gate.throttled_until = 0;
             }
         });
-        if self.dispatch.gates[number].is_member() {
-            self.review_idle_member(number);
+        match &self.dispatch.gates[number] {
+            gate if gate.is_member() && gate.lanes == 0 => self.review_idle_member(number),
+            _ => self.review_reservation(number),
         }
-        self.review_reservation(number);
         self.drop_gate_if_unused(number);
         true
     }

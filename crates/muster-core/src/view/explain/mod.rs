@@ -196,9 +196,9 @@ impl Core {
             (LimitCause::Full, 0)
         } else if gate.admits_at(cost) > now {
             (LimitCause::Rate, gate.admits_at(cost))
-        } else if let Some(end) = gate.sharing_timer().filter(|_| parked && gate.is_shared_limiter()) {
+        } else if parked && gate.is_shared_limiter() && (gate.is_reserving() || gate.sharing_timer().is_some()) {
             // The remaining capacity is reserved for an earlier tenant.
-            (LimitCause::Full, end)
+            (LimitCause::Full, gate.sharing_timer().unwrap_or(0))
         } else {
             return None;
         };

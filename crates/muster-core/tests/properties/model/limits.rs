@@ -183,12 +183,14 @@ impl Model {
 
     pub fn take_reservations(&mut self, rows: &[Row]) {
         let reserving = rows.iter().filter_map(|row| match row {
-            Row::SharedGate(row) if row.order.reserved.is_some() => Some(Limiter {
-                level: row.gate.level,
-                tenant: row.tenants.clone(),
-                name: row.gate.name.clone(),
-                shared: true,
-            }),
+            Row::SharedGate(row) if matches!(row.order.reservation, Some(muster_core::Reservation::Granted { .. })) => {
+                Some(Limiter {
+                    level: row.gate.level,
+                    tenant: row.tenants.clone(),
+                    name: row.gate.name.clone(),
+                    shared: true,
+                })
+            }
             _ => None,
         });
         self.reserving = reserving.collect();

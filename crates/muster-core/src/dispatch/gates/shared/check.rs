@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Rank;
+use super::reserve::Reservations;
 use crate::check::{holds, same};
 use crate::collections::refs::GateRef;
 use crate::core::Core;
@@ -26,6 +27,7 @@ impl Core {
             }
         }
         let mut queues: BTreeMap<GateRef, [BTreeSet<Rank>; 2]> = BTreeMap::new();
+        let mut reservations: BTreeMap<GateRef, Reservations> = BTreeMap::new();
         for (number, gate) in gates.slab.iter().filter(|(_, gate)| gate.is_member()) {
             let (sharing, ranks) = (gate.sharing(), gate.shut_for.map(|_| self.ranks_of(number)));
             same(
@@ -34,6 +36,17 @@ impl Core {
                 &gate.key.of_limiter(),
             )?;
             same("the ranks of a member", sharing.ranks, ranks)?;
+            same(
+                "the reservation of a member",
+                sharing.entry,
+                self.reservation_entry(number),
+            )?;
+            if let Some(entry) = sharing.entry {
+                holds(gate.lanes > 0, || {
+                    format!("the idle member {:?} has a reservation", gate.key)
+                })?;
+                reservations.entry(sharing.limiter).or_default().add(entry);
+            }
             same("whether a member is idle", sharing.order.timer != 0, gate.lanes == 0)?;
             for (queue, rank) in queues
                 .entry(sharing.limiter)
@@ -51,6 +64,11 @@ impl Core {
                 "the queue of a limiter",
                 &sharing.queue,
                 &queues.remove(&number).unwrap_or_default(),
+            )?;
+            same(
+                "the reservations of a limiter",
+                &sharing.reservations,
+                &reservations.remove(&number).unwrap_or_default(),
             )?;
             holds(
                 sharing.queued() > 0 || (gate.shut_until, order.timer, order.skips) == (0, 0, false),

@@ -17,6 +17,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::reserve::{Entry, Reservations};
 use super::gate::GateKey;
 use crate::collections::refs::{GateRef, Position, RouteRef, TenantRef};
 use crate::storage::row::SharedOrder;
@@ -48,6 +49,9 @@ pub(crate) struct Sharing {
     ranks: Option<[Rank; 2]>,
     /// The queued members of a limiter, in both orders.
     queue: [BTreeSet<Rank>; 2],
+    /// The entry under which a member is listed in its limiter's `reservations`.
+    entry: Option<Entry>,
+    reservations: Reservations,
     /// The number of available jobs under a limiter for each route that has any.
     routes: BTreeMap<RouteRef, u64>,
 }
@@ -59,6 +63,8 @@ impl Sharing {
             limiter: GateRef::FIRST,
             ranks: None,
             queue: [BTreeSet::new(), BTreeSet::new()],
+            entry: None,
+            reservations: Reservations::new(),
             routes: BTreeMap::new(),
         }
     }

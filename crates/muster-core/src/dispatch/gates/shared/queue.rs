@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use super::reserve::Reserved;
 use super::{BY_RUNNING, BY_TOKENS, Rank, SharedLimit};
 use crate::collections::refs::{ClassRef, GateRef, LaneRef, TenantRef};
 use crate::core::Core;
@@ -18,16 +19,14 @@ const UNIT: u128 = 1 << 30;
 const IDLE_CHECK_INTERVAL: Millis = 60_000;
 
 impl Core {
-    /// Returns how many jobs that cost `cost` tokens a limiter's concurrency and its rate admit now, in addition to a
-    /// start with the cost `reserved`.
-    fn capacity(&self, limiter: &Gate, cost: u32, reserved: Option<u32>) -> [u64; 2] {
+    /// Returns how many jobs that cost `cost` tokens a limiter's concurrency and its rate admit now, in addition to the
+    /// `reserved` starts.
+    pub(super) fn capacity(&self, limiter: &Gate, cost: u32, reserved: Reserved) -> [u64; 2] {
         let jobs = match limiter.limit.concurrency {
             0 => u64::MAX,
-            most => most
-                .saturating_sub(limiter.running + u32::from(reserved.is_some()))
-                .into(),
+            most => most.saturating_sub(limiter.running + reserved.jobs).into(),
         };
-        let level = |rate| gcra::level(&rate, limiter.arrival, self.meta.now).saturating_sub(reserved.unwrap_or(0));
+        let level = |rate| gcra::level(&rate, limiter.arrival, self.meta.now).saturating_sub(reserved.tokens);
         [
             jobs,
             limiter
@@ -41,7 +40,7 @@ impl Core {
     pub(super) fn starts_admitted(&self, limit: SharedLimit) -> u64 {
         let (limiter, member) = (&self.dispatch.gates[limit.limiter], &self.dispatch.gates[limit.member]);
         let [jobs, tokens] = self.capacity(limiter, limit.cost, limiter.reserved_against(member));
-        let is_open = limiter.throttled_until == 0 && (limiter.shut_until == 0 || limiter.is_reserved_for(member));
+        let is_open = limiter.throttled_until == 0 && (limiter.shut_until == 0 || member.has_reservation());
         if is_open { jobs.min(tokens) } else { 0 }
     }
 
@@ -59,7 +58,7 @@ impl Core {
         });
         let scarce = lane.shared.iter().filter_map(|limit| {
             let queued = self.dispatch.gates[limit.limiter].sharing().queued() as u64;
-            let has_turn = self.dispatch.gates[limit.limiter].is_reserved_for(&self.dispatch.gates[limit.member]);
+            let has_turn = self.dispatch.gates[limit.member].has_reservation();
             let wanted = if free == 0 || has_turn { 1 } else { free + queued };
             let admitted = self.starts_admitted(*limit);
             (admitted < wanted).then_some(((admitted, Reverse(queued)), *limit))
@@ -81,19 +80,11 @@ impl Core {
             let order = &mut gate.sharing_mut().order;
             order.tokens = order.tokens.max(time);
         });
-        self.end_reservation_for(limiter, member);
         if self.leads_queue(member) {
             self.change_gate(limiter, Gate::clear_shut);
         }
         self.park(number, LaneState::Parked(member));
         true
-    }
-
-    fn end_reservation_for(&mut self, limiter: GateRef, member: GateRef) {
-        let now = self.meta.now;
-        if self.dispatch.gates[limiter].is_reserved_for(&self.dispatch.gates[member]) {
-            self.change_gate(limiter, |gate| gate.end_reservation(now));
-        }
     }
 
     /// Removes a tenant from the queue of a limiter, and offers its jobs to the workers again.
@@ -104,6 +95,9 @@ impl Core {
     pub(super) fn ranks_of(&self, member: GateRef) -> [Rank; 2] {
         let gate = &self.dispatch.gates[member];
         let (tenant, order) = (gate.key.tenant, &gate.sharing().order);
+        if gate.has_reservation() {
+            return [(0, 0, tenant, member); 2];
+        }
         [self.per_weight(tenant, gate.running), order.tokens].map(|usage| (usage, order.starts, tenant, member))
     }
 
@@ -132,7 +126,7 @@ impl Core {
         let limiter = &self.dispatch.gates[number];
         let first = |by: usize| limiter.sharing().queue[by].first().map(|(.., member)| *member);
         let cost = self.turn_of(first(BY_TOKENS)?).map_or(1, |(_, limit)| limit.cost);
-        let [jobs, tokens] = self.capacity(limiter, cost, None);
+        let [jobs, tokens] = self.capacity(limiter, cost, Reserved::default());
         first(if tokens < jobs { BY_TOKENS } else { BY_RUNNING })
     }
 
@@ -145,6 +139,7 @@ impl Core {
 
     /// Updates a member's entry in its limiter's queue after the member, its running jobs or its weight have changed.
     pub(in crate::dispatch::gates) fn follow_member(&mut self, member: GateRef) {
+        self.follow_reservation(member);
         let gate = &self.dispatch.gates[member];
         let (limiter, before) = (gate.sharing().limiter, gate.sharing().ranks);
         let after = gate.shut_for.map(|_| self.ranks_of(member));
@@ -187,7 +182,7 @@ impl Core {
     pub(in crate::dispatch) fn charge_shared_limits(&mut self, lane: LaneRef) {
         for at in 0..self.dispatch.lanes[lane].shared.len() {
             let limit = self.dispatch.lanes[lane].shared[at];
-            self.end_reservation_for(limit.limiter, limit.member);
+            self.end_reservation(limit.member);
             let (limiter, member) = (&self.dispatch.gates[limit.limiter], &self.dispatch.gates[limit.member]);
             let time = limiter.sharing().order.tokens.max(member.sharing().order.tokens);
             let starts = limiter.sharing().order.starts + 1;
@@ -211,6 +206,7 @@ impl Core {
     /// Forgets the usage of a tenant that has no jobs under a limiter, unless a queued tenant precedes it. Otherwise a
     /// tenant that enqueues one job at a time would be a newcomer each time, and would always go first.
     pub(in crate::dispatch::gates) fn review_idle_member(&mut self, member: GateRef) {
+        self.end_reservation(member);
         let is_needed = self.precedence(member).contains(&false);
         let next_check = self.meta.now.saturating_add(IDLE_CHECK_INTERVAL);
         self.change_gate(member, |gate| {

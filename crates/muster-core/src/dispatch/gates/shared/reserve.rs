@@ -1,121 +1,272 @@
-//! Reserves one start for a tenant whose turn has come, but which lacks a worker slot or another shared limit.
+//! Reserves starts for tenants whose turn has come, but which lack a worker slot or another shared limit.
 //!
 //! A job needs all of these at the same moment. Without a reservation, competitors could take each of them as soon as it
-//! is free. The other tenants continue with the rest of the limit, and a pause between reservations bounds their cost.
+//! is free. A tenant that misses its turn therefore *requests* a reservation, and the limiter grants the requests in the
+//! order of the tenants' latest starts, for up to half of its limit. A limit that is too small to divide grants one short
+//! reservation at a time, with a pause after each.
 
-use super::SharedLimit;
+use std::collections::BTreeSet;
+
+use super::{Rank, SharedLimit};
 use crate::collections::refs::{GateRef, LaneRef};
 use crate::core::Core;
 use crate::dispatch::gates::gate::Gate;
 use crate::dispatch::lane::Lane;
-use crate::protocol::ids::{Millis, Timestamp};
-use crate::storage::row::ReservedStart;
+use crate::protocol::ids::Millis;
+use crate::storage::row::Reservation;
 
 /// The interval after which an unused reservation is renewed or ends.
 pub(super) const RESERVATION_TERM: Millis = 10_000;
-/// The age from which another tenant can take over a reservation.
+/// The age from which a reservation is not renewed while other tenants have requested one.
 pub(super) const TAKEOVER_AGE: Millis = 600_000;
-/// The pause after a reservation, as a multiple of the time since its last renewal.
+/// The pause after a reservation that blocked the other tenants, as a multiple of the time since its last renewal.
 const PAUSE_FACTOR: Millis = 3;
 
-impl Gate {
-    /// Returns whether a limiter has reserved a start for a member's tenant.
-    pub(super) fn is_reserved_for(&self, member: &Self) -> bool {
-        (self.sharing().order.reserved).is_some_and(|start| start.tenant == member.key.tenant.id())
+/// A number of reserved starts and their tokens.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Reserved {
+    pub(super) jobs: u32,
+    pub(super) tokens: u32,
+}
+
+impl Reserved {
+    fn with(self, cost: u32) -> Self {
+        let (jobs, tokens) = (self.jobs + 1, self.tokens.saturating_add(cost));
+        Self { jobs, tokens }
+    }
+}
+
+/// The entry of a member in its limiter's [`Reservations`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Entry {
+    Requested(Rank),
+    Granted { cost: u32 },
+}
+
+/// The reservations of a limiter's members.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Reservations {
+    requested: BTreeSet<Rank>,
+    jobs: u32,
+    tokens: u64,
+}
+
+impl Reservations {
+    pub(super) const fn new() -> Self {
+        Self {
+            requested: BTreeSet::new(),
+            jobs: 0,
+            tokens: 0,
+        }
     }
 
-    /// Returns the tokens of the start that a limiter has reserved for another tenant than that of `member`.
-    pub(super) fn reserved_against(&self, member: &Self) -> Option<u32> {
-        let start = self.sharing().order.reserved.filter(|_| !self.is_reserved_for(member));
-        start.map(|start| start.cost)
+    pub(super) fn add(&mut self, entry: Entry) {
+        match entry {
+            Entry::Requested(rank) => _ = self.requested.insert(rank),
+            Entry::Granted { cost } => {
+                self.jobs += 1;
+                self.tokens += u64::from(cost);
+            }
+        }
     }
 
-    /// Returns whether a limiter has a reservation that no other tenant can take over.
-    fn has_recent_reservation(&self, now: Timestamp) -> bool {
-        (self.sharing().order.reserved).is_some_and(|start| now < start.since.saturating_add(TAKEOVER_AGE))
-    }
-
-    pub(super) fn end_reservation(&mut self, now: Timestamp) {
-        let order = &mut self.sharing_mut().order;
-        if let Some(start) = order.reserved.take() {
-            let duration = now.min(start.until).saturating_sub(start.until - RESERVATION_TERM);
-            order.reserves_from = now.saturating_add(PAUSE_FACTOR * duration);
-            // The limiter may have been saving the reserved tokens.
-            self.clear_shut();
+    fn remove(&mut self, entry: Entry) {
+        match entry {
+            Entry::Requested(rank) => _ = self.requested.remove(&rank),
+            Entry::Granted { cost } => {
+                self.jobs -= 1;
+                self.tokens -= u64::from(cost);
+            }
         }
     }
 }
 
+impl Gate {
+    /// Returns whether a member has a reserved start.
+    pub(super) fn has_reservation(&self) -> bool {
+        matches!(self.sharing().order.reservation, Some(Reservation::Granted { .. }))
+    }
+
+    /// Returns whether a limiter withholds starts for some tenants.
+    pub(crate) fn is_reserving(&self) -> bool {
+        self.reserved().jobs > 0
+    }
+
+    /// Returns the starts that a limiter has reserved.
+    pub(super) fn reserved(&self) -> Reserved {
+        let all = &self.sharing().reservations;
+        let (jobs, tokens) = (all.jobs, all.tokens.try_into().unwrap_or(u32::MAX));
+        Reserved { jobs, tokens }
+    }
+
+    /// Returns the starts that a limiter has reserved and that `member` cannot use.
+    pub(super) fn reserved_against(&self, member: &Self) -> Reserved {
+        if member.has_reservation() {
+            return Reserved::default();
+        }
+        self.reserved()
+    }
+
+    /// Returns whether these starts are at most half of a limiter's limit, rounded up, and not all of it.
+    fn can_spare(&self, reserved: Reserved) -> bool {
+        let is_part = |part: u32, limit: u32| part <= limit.div_ceil(2) && part < limit;
+        (self.limit.concurrency == 0 || is_part(reserved.jobs, self.limit.concurrency))
+            && self.limit.rate.is_none_or(|rate| is_part(reserved.tokens, rate.burst))
+    }
+}
+
 impl Core {
-    /// Reserves a start for a tenant whose turn has come, unless the limiter has a recent reservation or has just had one.
-    pub(super) fn reserve_start(&mut self, limit: SharedLimit) {
-        let (limiter, now) = (&self.dispatch.gates[limit.limiter], self.meta.now);
-        if !limiter.has_recent_reservation(now) && limiter.sharing().order.reserves_from <= now {
-            let start = ReservedStart {
-                tenant: self.dispatch.gates[limit.member].key.tenant.id(),
-                cost: limit.cost,
-                since: now,
-                until: now.saturating_add(RESERVATION_TERM),
-            };
-            self.change_gate(limit.limiter, |gate| {
-                gate.end_reservation(now);
-                gate.sharing_mut().order.reserved = Some(start);
-            });
+    pub(super) fn reservation_entry(&self, member: GateRef) -> Option<Entry> {
+        let gate = &self.dispatch.gates[member];
+        let order = &gate.sharing().order;
+        Some(match order.reservation? {
+            Reservation::Requested { .. } => Entry::Requested((0, order.starts, gate.key.tenant, member)),
+            Reservation::Granted { cost, .. } => Entry::Granted { cost },
+        })
+    }
+
+    /// Updates a member's entry in its limiter's reservations after the member has changed.
+    pub(super) fn follow_reservation(&mut self, member: GateRef) {
+        let after = self.reservation_entry(member);
+        let sharing = self.dispatch.gates[member].sharing_mut();
+        let (limiter, before) = (sharing.limiter, std::mem::replace(&mut sharing.entry, after));
+        if before == after {
+            return;
+        }
+        let all = &mut self.dispatch.gates[limiter].sharing_mut().reservations;
+        if let Some(entry) = before {
+            all.remove(entry);
+        }
+        if let Some(entry) = after {
+            all.add(entry);
+        }
+        if matches!(before, Some(Entry::Granted { .. })) {
+            // The limiter may have been saving the reserved tokens.
+            self.change_gate(limiter, Gate::clear_shut);
         }
     }
 
-    /// Renews a limiter's reservation that has expired if its tenant is still waiting and the other tenants can continue.
-    /// Otherwise ends it.
-    pub(in crate::dispatch::gates) fn review_reservation(&mut self, limiter: GateRef) {
-        let (reserved, now) = (self.dispatch.gates[limiter].sharing().order.reserved, self.meta.now);
-        let Some(start) = reserved.filter(|start| start.until <= now) else {
+    /// Requests a reservation for a tenant that has missed its turn.
+    pub(super) fn request_reservation(&mut self, limit: SharedLimit) {
+        if !self.dispatch.gates[limit.member].has_reservation() {
+            self.set_reservation(limit.member, Some(Reservation::Requested { cost: limit.cost }));
+        }
+        self.grant_reservations(limit.limiter);
+    }
+
+    fn set_reservation(&mut self, member: GateRef, reservation: Option<Reservation>) {
+        self.change_gate(member, |gate| gate.sharing_mut().order.reservation = reservation);
+    }
+
+    /// Grants requests while the limiter has free starts and can spare them, or one if it has no reservation.
+    pub(super) fn grant_reservations(&mut self, number: GateRef) {
+        let now = self.meta.now;
+        loop {
+            let limiter = &self.dispatch.gates[number];
+            let Some((.., member)) = limiter.sharing().reservations.requested.first().copied() else {
+                return;
+            };
+            let Some(Reservation::Requested { cost }) = self.dispatch.gates[member].sharing().order.reservation else {
+                return;
+            };
+            let reserved = limiter.reserved();
+            if !self.needs_reservation(member) || limiter.exceeds_burst(cost) {
+                self.set_reservation(member, None);
+                continue;
+            }
+            if now < limiter.sharing().order.reserves_from
+                || self.capacity(limiter, cost, reserved).contains(&0)
+                || (reserved.jobs > 0 && !limiter.can_spare(reserved.with(cost)))
+            {
+                return;
+            }
+            let until = now.saturating_add(RESERVATION_TERM);
+            self.set_reservation(
+                member,
+                Some(Reservation::Granted {
+                    cost,
+                    since: now,
+                    until,
+                }),
+            );
+        }
+    }
+
+    /// Ends a member's reservation or request, and lets the next tenant have one.
+    pub(super) fn end_reservation(&mut self, member: GateRef) {
+        let (sharing, now) = (self.dispatch.gates[member].sharing(), self.meta.now);
+        let (limiter, Some(reservation)) = (sharing.limiter, sharing.order.reservation) else {
             return;
         };
-        let is_needed = self.tenant_by_id(start.tenant).is_some_and(|tenant| {
-            let mut lanes = tenant.queues.values().flat_map(|queue| &self.queues[*queue].lanes);
-            lanes.any(|lane| self.can_use_reservation(&self.dispatch.lanes[*lane], limiter))
-        });
-        if is_needed && !self.is_blocked_by_reservation(limiter) {
+        if let Reservation::Granted { until, .. } = reservation
+            && self.is_blocked_by_reservations(limiter)
+        {
+            let duration = now.min(until).saturating_sub(until - RESERVATION_TERM);
+            let pause_end = now.saturating_add(PAUSE_FACTOR * duration);
+            self.change_gate(limiter, |gate| gate.sharing_mut().order.reserves_from = pause_end);
+        }
+        self.set_reservation(member, None);
+        self.grant_reservations(limiter);
+    }
+
+    /// Renews a member's expired reservation if its tenant is still waiting and the other tenants can continue. Otherwise
+    /// ends it.
+    pub(in crate::dispatch::gates) fn review_reservation(&mut self, member: GateRef) {
+        let (gate, now) = (&self.dispatch.gates[member], self.meta.now);
+        let Some(Reservation::Granted { cost, since, until }) = gate.sharing().order.reservation else {
+            return;
+        };
+        if until > now {
+            return;
+        }
+        let limiter = gate.sharing().limiter;
+        let is_contested = !self.dispatch.gates[limiter].sharing().reservations.requested.is_empty();
+        if self.needs_reservation(member)
+            && !(is_contested && now - since >= TAKEOVER_AGE)
+            && !self.is_blocked_by_reservations(limiter)
+        {
             let until = now.saturating_add(RESERVATION_TERM);
-            self.change_gate(limiter, |gate| {
-                gate.sharing_mut().order.reserved = Some(ReservedStart { until, ..start });
-            });
+            self.set_reservation(member, Some(Reservation::Granted { cost, since, until }));
         } else {
-            self.change_gate(limiter, |gate| gate.end_reservation(now));
+            self.end_reservation(member);
         }
     }
 
-    /// Returns whether a lane has a job under `limiter` that lacks only a slot of a connected worker or a shared limit.
-    fn can_use_reservation(&self, lane: &Lane, limiter: GateRef) -> bool {
+    fn needs_reservation(&self, member: GateRef) -> bool {
+        (self.tenants[self.dispatch.gates[member].key.tenant].queues.values())
+            .flat_map(|queue| &self.queues[*queue].lanes)
+            .any(|lane| self.can_use_reservation(&self.dispatch.lanes[*lane], member))
+    }
+
+    /// Returns whether a lane has a job under `member` that lacks only a slot of a connected worker or a shared limit.
+    fn can_use_reservation(&self, lane: &Lane, member: GateRef) -> bool {
         let is_blocking = |(number, cost): (GateRef, u32)| {
             let gate = &self.dispatch.gates[number];
             gate.exceeds_burst(cost) || gate.throttled_until != 0 || (gate.sharing.is_none() && self.is_closed(number))
         };
         lane.available() > 0
             && !lane.classes.is_empty()
-            && lane.shared.iter().any(|limit| limit.limiter == limiter)
+            && lane.shared.iter().any(|limit| limit.member == member)
             && !self.gates_of(lane).any(is_blocking)
     }
 
-    /// Returns whether a limiter's first tenant could never start a job in addition to the reserved start.
-    fn is_blocked_by_reservation(&self, number: GateRef) -> bool {
+    /// Returns whether a limiter has reserved more than it can spare, or too many tokens for its first tenant's job.
+    fn is_blocked_by_reservations(&self, number: GateRef) -> bool {
         let limiter = &self.dispatch.gates[number];
         let turn = self.first_member(number).and_then(|member| self.turn_of(member));
-        turn.is_some_and(|(_, limit)| {
-            let reserved = limiter.reserved_against(&self.dispatch.gates[limit.member]);
-            reserved.is_some_and(|cost| {
-                limiter.limit.concurrency == 1 || limiter.exceeds_burst(limit.cost.saturating_add(cost))
+        !limiter.can_spare(limiter.reserved())
+            || turn.is_some_and(|(_, limit)| {
+                let reserved = limiter.reserved_against(&self.dispatch.gates[limit.member]);
+                limiter.exceeds_burst(limit.cost.saturating_add(reserved.tokens))
             })
-        })
     }
 
-    /// Returns whether a lane has to wait for its turn at a shared limiter other than `limiter`. A limiter with a
-    /// recent reservation does not count, because two tenants could then wait for each other.
+    /// Returns whether a lane has to wait for its turn at a shared limiter other than `limiter`. A limiter that has
+    /// reserved more than it can spare does not count, because two tenants could then wait for each other.
     pub(super) fn waits_for_other_limiter(&self, lane: LaneRef, limiter: GateRef) -> bool {
         let others = self.dispatch.lanes[lane].shared.iter();
         let others = others.filter(|limit| limit.limiter != limiter && self.starts_admitted(**limit) == 0);
         let mut others = others.map(|limit| &self.dispatch.gates[limit.limiter]).peekable();
-        others.peek().is_some()
-            && others.all(|gate| gate.throttled_until == 0 && !gate.has_recent_reservation(self.meta.now))
+        others.peek().is_some() && others.all(|gate| gate.throttled_until == 0 && gate.can_spare(gate.reserved()))
     }
 }

@@ -7,6 +7,7 @@ use crate::dispatch::gates::Gates;
 use crate::dispatch::gates::gate::Gate;
 use crate::dispatch::route::Route;
 use crate::protocol::ids::{Millis, Timestamp};
+use crate::storage::row::Reservation;
 
 /// How long an open limiter waits for a free slot for its first tenant. Busy workers and polling workers rarely have one
 /// at the moment when the limiter opens, so without this wait their tenants would lose every turn.
@@ -16,8 +17,10 @@ impl Gate {
     /// Returns the next time at which a shared limiter or member stops waiting or reserving, if it does either.
     pub(crate) fn sharing_timer(&self) -> Option<Timestamp> {
         let order = &self.sharing.as_ref()?.order;
-        let ends = [Some(order.timer), order.reserved.map(|start| start.until)];
-        ends.into_iter().flatten().filter(|end| *end != 0).min()
+        match order.reservation {
+            Some(Reservation::Granted { until, .. }) => Some(until),
+            _ => (order.timer != 0).then_some(order.timer),
+        }
     }
 }
 
@@ -50,7 +53,9 @@ impl Dispatch {
         let gates = &self.gates;
         let is_unserved = |limiter: &GateRef| {
             let gate = &gates[*limiter];
-            gate.sharing_timer().is_none() && (!gate.sharing().order.skips || self.has_free_slots_for(*limiter))
+            gate.sharing_timer().is_none()
+                && !gate.is_reserving()
+                && (!gate.sharing().order.skips || self.has_free_slots_for(*limiter))
         };
         gates.has_due_limiter() && gates.open.due.values().any(is_unserved)
     }
@@ -99,6 +104,7 @@ impl Core {
 
     /// Selects the job of a limiter's first tenant. Returns `None` if the limiter has to wait or its queue has changed.
     fn select_from_queue(&mut self, limiter: GateRef) -> Option<(ClassRef, TenantRef, LaneRef)> {
+        self.grant_reservations(limiter);
         let Some(member) = self.first_member(limiter) else {
             self.follow_limiter(limiter);
             return None;
@@ -114,10 +120,10 @@ impl Core {
         if self.starts_admitted(limit) == 0 {
             let tokens = limit
                 .cost
-                .saturating_add(gate.reserved_against(&self.dispatch.gates[member]).unwrap_or(0));
+                .saturating_add(gate.reserved_against(&self.dispatch.gates[member]).tokens);
             match (!gate.exceeds_burst(tokens)).then(|| gate.admits_at(tokens)) {
                 Some(at) if at > self.meta.now => self.shut(limiter, at, None),
-                // Only the reserved start remains.
+                // Only reserved starts remain.
                 _ => self.dispatch.gates.stall(limiter),
             }
             return None;
@@ -125,7 +131,7 @@ impl Core {
         let Some(class) = self.class_with_free_slots(lane) else {
             if self.gather_for(member, lane) || !self.wait_for_slot(limiter) {
                 self.leave_queue(member);
-                self.reserve_start(limit);
+                self.request_reservation(limit);
             }
             return None;
         };
@@ -146,7 +152,7 @@ impl Core {
         }
         self.leave_queue(member);
         if self.waits_for_other_limiter(lane, limiter) {
-            self.reserve_start(limit);
+            self.request_reservation(limit);
         }
         // The turn belongs to the tenant, so a more urgent job that has arrived since then takes it.
         while self.tenant_is_open(tenant) && !self.is_stopped_by_cluster_limit(class) {

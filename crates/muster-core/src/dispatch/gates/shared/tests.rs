@@ -164,6 +164,7 @@ fn old_reservation_is_taken_over_by_another_tenant() {
     assert!(bed.started() == [6] && !starts(&mut bed, 7, "c-2"));
     bed.end(4, succeeded());
     assert_eq!((bed.tick(), bed.started()), (SLOT_WAIT, vec![7]));
+    bed.tick();
     bed.report(3, vec![], 2);
     assert_eq!(bed.started(), [5]);
 }
