@@ -293,6 +293,8 @@ features! {
         RestoreCountsReceives,
         /// A bulk replay can include the older jobs of each unique key.
         ReplayOlderJobs,
+        /// A job that a newer job with its unique key has cancelled records that as its error.
+        SupersededErrors,
         /// A worker that reconnects can move its leases to its new session.
         ResumableSessions,
         /// A queue or kind can retain the results of the steps of its succeeded jobs.

@@ -168,20 +168,32 @@ async fn mass_cancellation_is_undone_by_its_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn undoing_a_cancellation_reports_the_jobs_that_are_still_stopping() {
+async fn undo_waits_for_stopping_jobs_and_skips_superseded_jobs() {
     let service = Service::start(1).await;
     service.enqueue([customer(0)], Enqueue::new()).await;
-    assert_eq!(service.fetch().await.len(), 1);
+    let [running] = &service.fetch().await[..] else {
+        panic!("one job runs")
+    };
     service.run("job cancel --kind mail --tenants customer-*").await;
-    let undo = "job redrive --state cancelled --kind mail --tenants customer-* --timeout 3s";
-    let words: Vec<&str> = undo.split(' ').collect();
-    let output = muster(&words, &[("MUSTER_ADDRESS", &service.node.0)])
-        .await
-        .assert_success();
-    assert!(
-        output.stderr.contains("1 cancelled job(s) are still running"),
-        "{output:?}"
-    );
+    let undo = "job redrive --state cancelled --kind mail --ended-after 2030-01-01T00:00:00Z --tenants customer-*";
+    service
+        .rejects(
+            "",
+            &format!("{undo} --timeout 3s"),
+            "1 cancelled job(s) are still running",
+        )
+        .await;
+
+    report(&service.client(&running.tenant), running, JobError::retry("stopped")).await;
+    for _ in 0..2 {
+        service
+            .run("job enqueue mail --unique sync --on-conflict supersede --tenant customer-0")
+            .await;
+    }
+    let result = service
+        .run(&format!("{undo} --ended-before 2031-01-01T00:00:00Z"))
+        .await;
+    assert_eq!([&result["redriven"], &result["not_redriven"]], [1, 1], "{result}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

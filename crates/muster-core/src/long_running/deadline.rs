@@ -106,6 +106,7 @@ impl Core {
     pub(crate) fn stopped_state(&mut self, number: JobRef) -> JobState {
         let spec = &self.jobs[number].spec;
         if !self.is_overdue(spec.id) {
+            self.explain_stop(number);
             return JobState::Cancelled;
         }
         let error = deadline_error(self, spec.deadline());

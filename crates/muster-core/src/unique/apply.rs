@@ -194,6 +194,17 @@ impl Core {
         }
     }
 
+    /// Records as the error of a job that has stopped after its cancellation that a newer job has superseded it, if one has.
+    pub(crate) fn explain_stop(&mut self, number: JobRef) {
+        let key = key_of(self.tenant_of_job(number), &self.jobs[number].spec);
+        let next = key.and_then(|key| self.unique.taken.get(&key)?.next);
+        if let Some(next) = next.filter(|next| *next != number && !self.is_replay(number))
+            && self.displaces(&self.jobs[next].spec, Some(number))
+        {
+            self.explain_yield(number, self.jobs[next].spec.id);
+        }
+    }
+
     /// Merges an enqueue into a waiting job with the same unique key, which takes the new payload and, if the conflict
     /// policy requires it, the new start time. From then on, the id of the enqueue resolves to that job.
     pub(crate) fn merge_into_waiting(

@@ -30,6 +30,9 @@ use crate::storage::rows::{Rows, Stored};
 /// A unique key with its scope: the tenant's table position, the job kind and the key.
 type Key = (TenantRef, Name, Name);
 
+/// The error class of a job that was cancelled because a newer job with its unique key superseded it.
+pub const SUPERSEDED: &str = "Superseded";
+
 /// Replaces the expiry of a unique key that is held for a fixed period, if its holder is superseded while running. The
 /// key is then released when the holder finishes, in any state.
 const UNTIL_HOLDER_FINISHES: Timestamp = Timestamp::MAX;

@@ -1,10 +1,11 @@
 //! Resolves conflicts on a unique key between a replay (a new run of a finished job) and live work (any other job).
 //! Live work takes the key from a replay under every conflict policy, and a replay never changes or cancels live work.
 
-use super::{KeyClaims, OnConflict};
+use super::{KeyClaims, OnConflict, SUPERSEDED};
 use crate::collections::refs::JobRef;
 use crate::core::Core;
 use crate::jobs::job::{JobError, JobSpec};
+use crate::level::Feature;
 use crate::protocol::ids::JobId;
 
 /// The error class of a replay (a new run of a finished job) that was cancelled because an ordinary job needed its
@@ -47,16 +48,30 @@ impl Core {
         }
     }
 
-    /// If the job is a waiting replay that is about to be cancelled so that the job `to` can take its unique key,
-    /// records that as its error. A running replay may still succeed, and so gets no error.
+    /// Records as its error that a waiting job is about to be cancelled so that the job `to` can take its unique key. A
+    /// running job may still succeed, and so gets no error.
     pub(super) fn explain_yield(&mut self, number: JobRef, to: JobId) {
-        if self.is_replay(number) && self.jobs[number].run.is_none() {
-            let error = JobError {
-                class: REPLAY_YIELDED.into(),
-                message: format!("the replay yielded its unique key to job {to}").into(),
-                details: "".into(),
-            };
-            self.set_error(number, error);
+        if self.jobs[number].run.is_some() {
+            return;
         }
+        let (class, message) = if self.is_replay(number) {
+            (REPLAY_YIELDED, format!("the replay yielded its unique key to job {to}"))
+        } else if self.has(Feature::SupersededErrors) {
+            (
+                SUPERSEDED,
+                format!("job {to} with the same unique key superseded this job"),
+            )
+        } else {
+            return;
+        };
+        let (class, message, details) = (class.into(), message.into(), "".into());
+        self.set_error(
+            number,
+            JobError {
+                class,
+                message,
+                details,
+            },
+        );
     }
 }

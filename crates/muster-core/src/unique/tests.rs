@@ -221,6 +221,7 @@ fn supersede_cancels_holder_before_new_job_starts() {
     assert_eq!(supersede(&mut bed, 1), Ok((1, false)));
     assert_eq!(supersede(&mut bed, 2), Ok((2, false)));
     assert_eq!(bed.ended(1).state, JobState::Cancelled);
+    assert_eq!(&*bed.ended(1).error.as_ref().unwrap().class, SUPERSEDED);
     bed.open(1, 9);
     assert_eq!(bed.started(), [2]);
     assert_eq!(supersede(&mut bed, 3), Ok((3, false)));
@@ -241,6 +242,7 @@ fn supersede_cancels_holder_before_new_job_starts() {
         (bed.ended(2).state, bed.state(4)),
         (JobState::Cancelled, Some(JobState::Available))
     );
+    assert_eq!(&*bed.ended(2).error.as_ref().unwrap().class, SUPERSEDED);
 }
 
 #[test]

@@ -211,6 +211,9 @@ errors! {
         SupersededByParent { job: JobId, by: JobId } =>
             ("job {by} also matches the filter, and its replay creates its child {job} again")
             facts(job = job, by = by);
+        SupersededEarlier { job: JobId } =>
+            ("a newer job with its unique key cancelled job {job}; to run it anyway, redrive it by id")
+            facts(job = job);
         SupersededByKey { job: JobId, by: JobId } =>
             ("job {by} is newer than job {job} and has the same unique key")
             facts(job = job, by = by);

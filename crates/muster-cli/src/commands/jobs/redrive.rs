@@ -57,8 +57,11 @@ async fn by_filter(run: &Run, which: Dead) -> Result<(), Failure> {
     if jobs.states.is_empty() {
         jobs.states = vec![JobState::Dead];
     }
-    if jobs.states.contains(&JobState::Cancelled) && jobs.ended_before.is_none() && !which.dry_run {
-        await_stopping_jobs(run, &jobs, tenants).await?;
+    if jobs.states.contains(&JobState::Cancelled) && jobs.ended_from.is_some() {
+        if !which.dry_run {
+            await_stopping_jobs(run, &jobs, tenants).await?;
+        }
+        warn_of_later_cancellations(run, &jobs, tenants).await?;
     }
     let named = ListJobs {
         queue: jobs.queue.clone(),
@@ -147,10 +150,26 @@ async fn await_stopping_jobs(run: &Run, jobs: &JobSearch, tenants: Option<&str>)
         None => (wait(run.client.clone()).await).map_err(|error| Failure::new(ACTION, error))?,
     };
     if stopping > 0 {
-        run.output.remark(&format!(
-            "warning: {} cancelled job(s) are still running and are not redriven; a later redrive puts them after the \
-             other jobs of their ordering keys",
+        let why = format!(
+            "{} cancelled job(s) are still running, so no job was redriven; retry when they have stopped, or stop them \
+             with muster job cancel --grace",
             human::count(stopping)
+        );
+        return Err(Failure::local(ACTION, why, exit::FAILED));
+    }
+    Ok(())
+}
+
+async fn warn_of_later_cancellations(run: &Run, jobs: &JobSearch, tenants: Option<&str>) -> Result<(), Failure> {
+    let mut later = jobs.clone();
+    (later.states, later.not_redriven) = (vec![JobState::Cancelled], true);
+    later.ended_from = later.ended_before.take();
+    if later.ended_from.is_some()
+        && let count @ 1.. = dead::count_jobs(run, &later, tenants).await?.jobs
+    {
+        run.output.remark(&format!(
+            "warning: --ended-before excludes {} cancelled job(s); a job that was running finishes after its cancellation",
+            human::count(count)
         ));
     }
     Ok(())
@@ -158,7 +177,8 @@ async fn await_stopping_jobs(run: &Run, jobs: &JobSearch, tenants: Option<&str>)
 
 async fn count_stopping_jobs(client: &Client, jobs: &JobSearch) -> muster_client::Result<u64> {
     let (mut search, mut count) = (jobs.clone(), 0);
-    (search.states, search.ended_from, search.group) = (vec![JobState::Running], None, None);
+    search.states = vec![JobState::Running];
+    (search.ended_from, search.ended_before, search.group) = (None, None, None);
     loop {
         let page = client.search(&search).await?;
         count += page.jobs.iter().filter(|job| job.cancel_asked).count() as u64;

@@ -12,8 +12,9 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use muster_core::{
-    BLOB_WAIT_MAX, Blob, Command, Core, DeadCommand, Encoding, Feature, JobId, JobRow, JobSpec, LogIndex, Name,
-    NewPayload, Payload, RedriveId, RedriveRow, RedriveStep, Refusal, Reply, Seen, Skipped, Step, TenantId,
+    BLOB_WAIT_MAX, Blob, Command, Core, DeadCommand, Encoding, Feature, JobId, JobRow, JobSpec, JobState, LogIndex,
+    Name, NewPayload, Payload, RedriveId, RedriveRow, RedriveStep, Refusal, Reply, SUPERSEDED, Seen, Skipped, Step,
+    TenantId,
 };
 use muster_raft::{ProposeError, blocking};
 use tokio::time::{Instant, Sleep};
@@ -291,6 +292,11 @@ impl Api {
             }
             if spec.is_ok() && job.may_have_undone_steps() && !(row.what.replay || row.what.keep_steps) {
                 spec = Err(Error::FailureHandled(job.spec.id));
+            }
+            // A redrive by time undoes the cancellations of an operator, not those of newer jobs.
+            let is_undo = !row.what.replay && row.what.jobs.ended_from != 0 && job.state == JobState::Cancelled;
+            if is_undo && job.error.as_ref().is_some_and(|error| &*error.class == SUPERSEDED) {
+                spec = Err(Error::SupersededEarlier { job: job.spec.id });
             }
             bytes += spec.as_ref().map_or(0, cost);
             let round = job.spec.ordering.as_ref().map_or(0, |ordering| {
