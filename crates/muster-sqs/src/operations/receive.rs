@@ -1,7 +1,6 @@
 //! `ReceiveMessage`.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use muster_core::ranges::SQS_BATCH_MAX;
@@ -43,7 +42,7 @@ struct Message {
 
 pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<Response> {
     let (call, name) = (&context.call, request.queue()?);
-    let known = call.queue(name).await?;
+    let mut queue = call.queue(name).await?;
     let count = number(
         "MaxNumberOfMessages",
         request.max_number_of_messages,
@@ -58,7 +57,7 @@ pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<R
     let attempt = request
         .receive_request_attempt_id
         .as_deref()
-        .filter(|_| known.is_fifo());
+        .filter(|_| queue.is_fifo());
     let attempt = message::id("ReceiveRequestAttemptId", attempt)?;
     let visibility = |queue: &SqsQueueRow| u64::from(visibility.unwrap_or_else(|| VISIBILITY.number(queue))) * 1_000;
     let options = |queue: &SqsQueueRow, wait| ReceiveOptions {
@@ -68,22 +67,17 @@ pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<R
         attempt: attempt.as_deref(),
     };
     // A receive that finds messages brings this node up to date, which saves a round trip before it.
-    let mut jobs = match visibility(&known) {
-        0 => Vec::new(),
-        _ => call.receive(&known, options(&known, None)).await?,
-    };
-    let queue = if jobs.is_empty() {
-        let queue = call.current_queue(name).await?;
+    let mut jobs = call.receive(&queue, options(&queue, None)).await?;
+    if jobs.is_empty() {
+        queue = call.current_queue(name).await?;
         let wait = Duration::from_secs(wait.unwrap_or_else(|| WAIT.number(&queue)).into());
         jobs = call.receive(&queue, options(&queue, Some(wait))).await?;
-        queue
-    } else {
-        let queue = call.known_queue(name).unwrap_or_else(|| Arc::clone(&known));
-        if visibility(&queue) != visibility(&known) {
-            call.set_visibility(&queue, &jobs, visibility(&queue)).await?;
-        }
-        queue
-    };
+    }
+    // The queue may have changed since it was read.
+    let (leased_for, queue) = (visibility(&queue), call.known_queue(name).unwrap_or(queue));
+    if !jobs.is_empty() && (visibility(&queue) != leased_for || leased_for == 0) {
+        call.set_visibility(&queue, &jobs, visibility(&queue)).await?;
+    }
     let messages = jobs.iter().filter_map(|job| message_of(context, &request, &queue, job));
     Ok(Response {
         messages: messages.collect(),

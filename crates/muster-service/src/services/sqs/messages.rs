@@ -37,7 +37,7 @@ pub struct NewMessage {
 pub struct ReceiveOptions<'a> {
     /// The maximum number of messages.
     pub messages_max: u32,
-    /// The time for which the received messages are invisible.
+    /// The time for which the received messages are invisible. After 0, call [`SqsCall::set_visibility`].
     pub visibility: Millis,
     /// The maximum time to wait for the first message. With `None`, only the messages that this node knows are received.
     pub wait: Option<Duration>,
@@ -201,9 +201,6 @@ impl SqsCall {
                     messages => messages?,
                 },
             };
-            if options.visibility == 0 && !messages.is_empty() {
-                self.set_visibility(queue, &messages, 0).await?;
-            }
             Ok(messages)
         })
     }
