@@ -1,12 +1,13 @@
-"""Idle consumers cost no log entries."""
+"""Long polls: their cost while idle, changes of their queue, and retries."""
 
 import json
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster import Cluster
-from muster_harness import run_cli
+from muster_harness import eventually, fetch, run_cli
 from queues import Queue, bodies, numbers
-from tenant import Tenant
+from tenant import Tenant, key_id
 
 POLLS_PER_NODE = 80
 
@@ -36,3 +37,28 @@ def test_idle_long_polls_add_no_log_entries(tmp_path):
     commands = [name for entry in log for command in json.loads(entry).get("commands", []) for name in command]
     # These create the cluster, the tenant, its keys and the queue, and record the first use of each key.
     assert set(commands[: commands.index("EnqueueMany")]) <= {"Bootstrap", "SetLevel", "Audited", "Identity"}
+
+
+def test_open_poll_uses_the_new_visibility_timeout(tenant):
+    queue, key = Queue.create(tenant.sqs, "changed", VisibilityTimeout="43200"), tenant.create_key("application")
+    with ThreadPoolExecutor() as threads:
+        poll = threads.submit(Queue(tenant.client(key), queue.name).receive, WaitTimeSeconds=20)
+        # The poll is the first use of the key, so it has been admitted when the use is recorded.
+        eventually(lambda: any(row["used_at"] for row in tenant.cli("key", "list") if row["id"] == key_id(key)))
+        tenant.sqs.set_queue_attributes(QueueUrl=queue.url, Attributes={"VisibilityTimeout": "0"})
+        queue.send("a")
+        assert bodies(poll.result()) == bodies(queue.receive()) == ["a"]
+
+
+def test_repeated_fetch_returns_the_same_jobs_on_every_node(cluster, tenant, queue):
+    queue.send_all(["a", "b"])
+    headers = {"content-type": "application/json", "authorization": f"Bearer {tenant.key['MUSTER_KEY']}"}
+    request = json.dumps({"kinds": [{"kind": queue.name}], "wait": "0s"}).encode()
+
+    def fence(node, request_id):
+        url = f"{cluster.url(node)}/muster.v1.WorkerService/FetchJobs"
+        return json.loads(fetch(url, headers | {"muster-request-id": request_id}, request))["jobs"][0]["fence"]
+
+    first, second = str(uuid.uuid4()), str(uuid.uuid4())
+    [repeated] = {fence(node, first) for node in cluster.ids}
+    assert fence(1, second) != repeated

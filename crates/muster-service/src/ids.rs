@@ -3,6 +3,17 @@
 use muster_core::{JobId, Timestamp};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
+/// Returns an id that depends only on `parts`, and has the form of a version 4 UUID.
+pub(crate) fn derive_id(parts: &[&[u8]]) -> u128 {
+    let mut hasher = blake3::Hasher::new();
+    for part in parts {
+        hasher.update(&(part.len() as u64).to_le_bytes()).update(part);
+    }
+    let mut bytes = [0; 16];
+    hasher.finalize_xof().fill(&mut bytes);
+    uuid::Builder::from_random_bytes(bytes).into_uuid().as_u128()
+}
+
 /// Generates ids for the jobs of one call. The ids from one generator are strictly increasing.
 pub(crate) struct IdGenerator {
     random: SmallRng,

@@ -1,4 +1,4 @@
-//! The id of an administrative request. The caller supplies it so that retries are recognised; otherwise it is
+//! The id of an administrative request or a fetch. The caller supplies it so that retries are recognised; otherwise it is
 //! generated here.
 
 use http::HeaderMap;
@@ -12,15 +12,20 @@ const KEY: &str = "muster-request-id";
 
 /// Returns the request id in the call's metadata, or generates one.
 pub(crate) fn of_call(metadata: &HeaderMap) -> Result<RequestId, Error> {
+    Ok(supplied(metadata)?.unwrap_or_else(|| RequestId(rand::random())))
+}
+
+/// Returns the request id in the call's metadata, if it has one.
+pub(crate) fn supplied(metadata: &HeaderMap) -> Result<Option<RequestId>, Error> {
     let Some(value) = metadata.get(KEY) else {
-        return Ok(RequestId(rand::random()));
+        return Ok(None);
     };
     let id = value.to_str().ok().and_then(|text| uuid::Uuid::try_parse(text).ok());
     let id = id.ok_or_else(|| {
         let shown = crate::validate::shown(&String::from_utf8_lossy(value.as_bytes()));
         Violation::new(Reason::IdInvalid, KEY, shown, "a UUID")
     })?;
-    Ok(RequestId(id.as_u128()))
+    Ok(Some(RequestId(id.as_u128())))
 }
 
 #[cfg(test)]

@@ -12,12 +12,13 @@ use muster_proto::v1;
 use serde::de::IgnoredAny;
 use tokio::time::Instant;
 
-use super::{SqsCall, SqsCallKind, derive_id};
+use super::{SqsCall, SqsCallKind};
 use crate::admission::pending::{Grouping, Outcome};
 use crate::api::unexpected;
 use crate::bounds::{MESSAGE_BYTES_MAX, SESSION_TTL_DEFAULT, WORKER_NAME_BYTES_MAX};
 use crate::convert;
 use crate::errors::{Error, Reason, Violation};
+use crate::ids::derive_id;
 use crate::service::CallFuture;
 
 /// The lease of a receive whose visibility timeout is 0. It matters only if the node fails before it ends the lease.

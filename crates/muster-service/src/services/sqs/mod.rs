@@ -17,6 +17,7 @@ use crate::caller::guard::{Denied, Guard};
 use crate::caller::peer::Peer;
 use crate::caller::{Caller, sqs_credentials};
 use crate::errors::Error;
+use crate::ids::derive_id;
 use crate::permits::Permit;
 
 /// The headers that have the same value in every attempt that an AWS SDK makes for one call. PHP uses the second.
@@ -223,17 +224,6 @@ fn describe(request: &SqsRequest<'_>) -> (Name, Name) {
     let detail = String::from_utf8_lossy(if has_messages { &[] } else { request.body });
     let [object, detail] = [request.queue, &detail].map(|text| truncate_text(text.to_owned()).into());
     (object, detail)
-}
-
-/// Returns an id that depends only on `parts`, and has the form of a version 4 UUID.
-fn derive_id(parts: &[&[u8]]) -> u128 {
-    let mut hasher = blake3::Hasher::new();
-    for part in parts {
-        hasher.update(&(part.len() as u64).to_le_bytes()).update(part);
-    }
-    let mut bytes = [0; 16];
-    hasher.finalize_xof().fill(&mut bytes);
-    uuid::Builder::from_random_bytes(bytes).into_uuid().as_u128()
 }
 
 impl SqsCall {

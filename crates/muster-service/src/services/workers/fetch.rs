@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use muster_core::ranges::LEASE_FOR;
-use muster_core::{ReportReply, Right};
+use muster_core::{Feature, ReportReply, RequestId, Right, SessionId, poller_id};
 use muster_node::FetchIf;
 use muster_proto::v1;
 use tokio::time::Instant;
@@ -12,9 +12,10 @@ use tokio::time::Instant;
 use crate::api::Api;
 use crate::bounds::{FETCH_WAIT_DEFAULT, FETCH_WAIT_MAX};
 use crate::caller::access::Access;
-use crate::caller::deadline;
 use crate::caller::{CallContext, Caller};
+use crate::caller::{deadline, request_id};
 use crate::errors::{Error, Reason, Violation};
+use crate::ids::derive_id;
 use crate::services::workers::children;
 use crate::{convert, validate};
 
@@ -30,13 +31,16 @@ impl Api {
         let CallContext { access, headers } = context;
         let _permit = self.waits().enter(&access.tenant)?;
         let until = deadline::of_call(&headers, Duration::from_millis(FETCH_WAIT_MAX) + self.call_timeout());
-        self.fetch(&access, request, until).await
+        // Release 0.4 ignored this header here, even if it was malformed.
+        let id = request_id::supplied(&headers).ok().flatten();
+        self.fetch(&access, request, id, until).await
     }
 
     async fn fetch(
         &self,
         access: &Access,
         mut request: v1::FetchJobsRequest,
+        id: Option<RequestId>,
         until: Instant,
     ) -> Result<v1::FetchJobsResponse, Error> {
         let wait = validate::span("wait", request.wait.as_ref(), 0, FETCH_WAIT_MAX, FETCH_WAIT_DEFAULT)?;
@@ -52,27 +56,36 @@ impl Api {
         access.check(Right::Work, &access.tenant)?;
         self.tenant_id(&access.tenant, soon).await?;
         self.await_second_release(soon).await;
+        // A retry with the same id finds the session of the first try, and receives its leases.
+        let session = id.filter(|_| self.has(Feature::SqsQueues)).map(|id| {
+            let poller = poller_id(&worker.name, &worker.class);
+            SessionId(derive_id(&[&poller.0.to_le_bytes(), &id.0.to_le_bytes()]))
+        });
         let try_fetch = async |condition| {
             if !self.is_keeping_up() {
                 return Ok(Vec::new());
             }
-            self.node().try_fetch(&worker, lease_for, None, condition, soon).await
+            self.node()
+                .try_fetch(&worker, lease_for, session, condition, soon)
+                .await
         };
         let fetch = async {
-            if !reports.is_empty() {
-                // The reports are proposed first, so that the fetch receives the jobs that they unblock.
-                let results = join_all(reports.into_iter().map(|report| self.report_item(access, report, soon)));
-                let (results, jobs) = tokio::join!(biased; results, try_fetch(FetchIf::Always));
-                return Ok((results, jobs?));
-            }
-            let mut jobs = try_fetch(FetchIf::JobsAreKnown).await?;
-            if jobs.is_empty() {
+            let (condition, wait) = if reports.is_empty() {
+                (FetchIf::JobsAreKnown, wait)
+            } else {
+                (FetchIf::Always, 0)
+            };
+            // The reports are proposed first, so that the fetch receives the jobs that they unblock.
+            let results = join_all(reports.into_iter().map(|report| self.report_item(access, report, soon)));
+            let (results, jobs) = tokio::join!(biased; results, try_fetch(condition));
+            let mut jobs = jobs?;
+            if jobs.is_empty() && (results.is_empty() || session.is_some()) {
                 // An empty response is decided from this node's state, which must contain every acknowledged job.
                 self.linearize(soon).await?;
                 let until = until.min(Instant::now() + Duration::from_millis(wait));
-                jobs = self.node().fetch(worker.clone(), lease_for, None, until).await?;
+                jobs = self.node().fetch(worker.clone(), lease_for, session, until).await?;
             }
-            Ok::<_, Error>((Vec::new(), jobs))
+            Ok::<_, Error>((results, jobs))
         };
         let (reports, jobs) = tokio::select! {
             biased;
