@@ -82,7 +82,7 @@ test("a search finds guides, commands and API fields", async (t) => {
   for (const [query, expected] of [
     ["debounce", "/docs/guides/unique-jobs.html"],
     ["dead letter queue", "/docs/guides/dead-jobs.html"],
-    ["graceful shutdown", "/docs/guides/workers.html#stop-a-worker"],
+    ["graceful shutdown", "/docs/guides/production.html#stop-a-worker"],
     ["delayed job", "/docs/guides/enqueueing.html#run-a-job-later"],
     ["periodic task", "/docs/guides/schedules.html"],
     ["stop-backfill", "/docs/reference/commands.html#muster-schedule-stop-backfill"],

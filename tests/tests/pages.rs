@@ -222,8 +222,15 @@ fn examples_are_excerpts_of_tested_code() {
 
 #[test]
 fn guides_show_every_sdk_language() {
-    // These guides are about other clients, or about features that not every SDK has.
-    let exempt = ["command-workers", "designing-jobs", "django", "http-workers", "outbox"];
+    // These guides are about other clients, about running processes, or about features that not every SDK has.
+    let exempt = [
+        "command-workers",
+        "designing-jobs",
+        "django",
+        "http-workers",
+        "outbox",
+        "production",
+    ];
     let mut guides = pages();
     guides.retain(|page, _| {
         page.starts_with("docs/guides") && !exempt.iter().any(|name| page.file_stem().unwrap() == *name)
