@@ -454,6 +454,36 @@ def test_checkpoint_must_not_skip_a_signal_or_a_follow_up_job(app, pack, calls, 
     assert error is None or error in str(attempt.exception)
 
 
+@pytest.mark.parametrize(
+    ("calls", "warning"),
+    [
+        ("step", "step 'plan' called on_success"),
+        ("resume on_success checkpoint on_success checkpoint", "a checkpoint follows"),
+        ("resume on_success resume checkpoint", "a checkpoint follows"),
+        ("on_success checkpoint", "a checkpoint follows"),
+        ("listen resume read checkpoint", "a checkpoint follows"),
+        ("listen read on_success resume checkpoint on_success", None),
+    ],
+)
+def test_call_that_a_retry_may_skip_causes_one_warning(app, pack, caplog, calls, warning):
+    def handler(job):
+        waits = []
+        actions = {
+            "step": lambda: job.step("plan", lambda: [job.on_success(pack.prepare(box)) for box in (1, 2)]),
+            "resume": lambda: job.resume(0),
+            "checkpoint": lambda: job.checkpoint(1),
+            "listen": lambda: waits.append(job.listen("go")),
+            "read": lambda: waits[0].result(),
+            "on_success": lambda: job.on_success(pack.prepare(1)),
+        }
+        for call in calls.split():
+            actions[call]()
+
+    attempt = run(app, handler, signals={"go": [None]})
+    for lines in (attempt.log, caplog.messages):
+        assert [f"CallMayBeSkipped: {warning}" in line for line in lines] == ([True] if warning else [])
+
+
 @pytest.mark.parametrize("suspends", [False, True])
 def test_follow_up_job_that_is_not_lost_is_enqueued(app, pack, suspends):
     def handler(job):

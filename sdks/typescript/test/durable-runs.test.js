@@ -20,7 +20,7 @@ async function turns(count) {
 }
 
 /** Runs a handler once against a cluster whose timers complete when the run polls, or requests them again. */
-async function run(handler, timeline = [], featureLevel = 6) {
+async function run(handler, timeline = [], featureLevel = 6, warn = assert.fail) {
   const log = [...timeline];
   const timers = [];
   let longestResponse = 0;
@@ -38,7 +38,7 @@ async function run(handler, timeline = [], featureLevel = 6) {
     const pending = opened.map((timer) => ({ ...timer, state: "STEP_STATE_PENDING" }));
     return { position: log.length, steps: [...pending, ...log.slice(afterPosition)] };
   };
-  const host = { lingering: new Set(), hasFreeSlot: () => false, note: nothing, poll: nothing, warn: assert.fail };
+  const host = { lingering: new Set(), hasFreeSlot: () => false, note: nothing, poll: nothing, warn };
   const job = {
     id: "01900000-0000-7000-8000-000000000001",
     kind: "parent",
@@ -103,7 +103,7 @@ test("the next try in the same run reuses the results of nested steps", async ()
 
 test("a failed try keeps only the follow-up jobs of stored steps", async () => {
   let tries = 0;
-  const { children } = await run((job) => {
+  const handler = (job) => {
     const pay = async () => {
       job.onSuccess(defineJob("receipt"), 1);
       if (tries++ > 0) return;
@@ -111,7 +111,8 @@ test("a failed try keeps only the follow-up jobs of stored steps", async () => {
       throw new Error("busy");
     };
     return job.step("pay", pay, { attempts: 2 });
-  });
+  };
+  const { children } = await run(handler, [], 6, nothing);
   assert.deepEqual(
     children.map(({ kind }) => kind),
     ["release", "receipt"],

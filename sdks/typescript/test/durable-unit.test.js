@@ -310,6 +310,35 @@ test("a checkpoint must not skip a signal or a follow-up job", async () => {
   }
 });
 
+test("a call that a retry may skip causes one warning", async (t) => {
+  const { mock } = t.mock.method(process, "emitWarning", () => {});
+  for (const [calls, warning] of [
+    ["step", 'Step "plan" called onSuccess'],
+    ["resume onSuccess checkpoint onSuccess checkpoint", "A checkpoint follows"],
+    ["resume onSuccess resume checkpoint", "A checkpoint follows"],
+    ["onSuccess checkpoint", "A checkpoint follows"],
+    ["listen resume read checkpoint", "A checkpoint follows"],
+    ["listen read onSuccess resume checkpoint onSuccess"],
+  ]) {
+    const handler = async (job) => {
+      let wait;
+      const actions = {
+        step: () => job.step("plan", () => [1, 2].forEach((box) => job.onSuccess(child, box))),
+        resume: () => job.resume(),
+        checkpoint: () => job.checkpoint(1),
+        listen: () => (wait = job.receive("go")).opened,
+        read: () => wait,
+        onSuccess: () => job.onSuccess(child, 1),
+      };
+      for (const call of calls.split(" ")) await actions[call]();
+    };
+    mock.resetCalls();
+    const { outcome, logs } = await run(handler, { signals: { go: [null] } });
+    const matches = logs.map((line) => line.startsWith(`CallMayBeSkipped: ${warning}`));
+    assert.deepEqual([outcome, matches, mock.callCount()], ["succeeded", warning ? [true] : [], logs.length], calls);
+  }
+});
+
 test("a job fails instead of suspending if that would lose a follow-up job from a step's function", async () => {
   const notify = (job) =>
     job.step("notify", async () => {

@@ -7,6 +7,7 @@ use muster_proto::v1::batch_service_client::BatchServiceClient;
 
 use super::capacity::capacity_delay;
 use super::context::Context;
+use super::durable::IN_STEP_FUNCTION;
 use super::failure::JobError;
 use crate::connection::rpc::rpc;
 use crate::encryption::codec::Codec;
@@ -78,8 +79,8 @@ impl Context {
     /// handler runs. The child belongs to this job's tenant and batch. An attempt can have at most 10,000 children,
     /// with a total size of 16 MiB.
     ///
-    /// Call this method outside [`Self::step`], because later runs skip a stored step. If a step has called it, the job
-    /// fails permanently instead of being suspended.
+    /// Call this method outside [`Self::step`], because later runs skip a stored step. If a step has called it, the
+    /// worker logs the warning `CallMayBeSkipped`, and the job fails permanently instead of being suspended.
     pub fn enqueue_on_success<J: Job>(&self, job: &J) -> Result<(), JobError> {
         self.enqueue_on_success_with(NewJob::typed(job, Enqueue::new()).map_err(child_rejected)?)
     }
@@ -94,6 +95,12 @@ impl Context {
             .add(self.steps().codec(), self.tenant(), job)
             .map_err(child_rejected)?;
         self.steps().waits().note_follow_up();
+        if let Ok(name) = IN_STEP_FUNCTION.try_with(String::clone) {
+            self.warn_of_skip(&format!(
+                "step {name:?} called `enqueue_on_success`, so a retry that skips the step loses the follow-up job; \
+                call `enqueue_on_success` outside the step"
+            ));
+        }
         Ok(())
     }
 

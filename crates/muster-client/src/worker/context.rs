@@ -91,6 +91,7 @@ struct Inner {
     batch: Option<JobId>,
     event: Option<Box<ReceivedEvent>>,
     children: Mutex<Children>,
+    has_warned_of_skip: AtomicBool,
     token: CancellationToken,
     stop: OnceLock<StopReason>,
     /// True once the job has been passed to a handler that processes jobs in groups, and is no longer waiting for its
@@ -168,6 +169,7 @@ impl Context {
                     .and_then(|id| id.parse().ok()),
                 event,
                 children: Mutex::default(),
+                has_warned_of_skip: AtomicBool::new(false),
                 token: CancellationToken::new(),
                 stop: OnceLock::new(),
                 in_call: AtomicBool::new(false),
@@ -397,7 +399,13 @@ impl Context {
         let state = state.into();
         notes::check_checkpoint(state.len())?;
         let waits = self.steps().waits();
-        waits.checkpoint_guard(CheckpointGuard::before_checkpoint)?;
+        if waits.checkpoint_guard(CheckpointGuard::before_checkpoint)? {
+            self.warn_of_skip(
+                "a checkpoint follows `enqueue_on_success` or a received signal, so a retry that skips that call loses \
+                the follow-up job or leaves the signal unread; make the call after the last checkpoint, or before \
+                `last_checkpoint` in every attempt",
+            );
+        }
         self.inner.notes.update(self.fence(), |note| {
             // Count it while the notes are locked, so that an older checkpoint cannot receive its number.
             self.count_update();
@@ -475,6 +483,13 @@ impl Context {
         // Without a parent span, `LogLayer` does not add the line a second time.
         tracing::warn!(parent: None, job = %self.job_id(), kind = self.kind(), attempt = self.attempt(), class, "{message}");
         self.append_lines(&format!("{class}: {message}"));
+    }
+
+    /// Warns once that a retry may skip a call. It does not wait for a failure, because a crash leaves no time to warn.
+    pub(super) fn warn_of_skip(&self, message: &str) {
+        if !self.inner.has_warned_of_skip.swap(true, Ordering::Relaxed) {
+            self.warn("CallMayBeSkipped", message);
+        }
     }
 
     fn append_lines(&self, text: &str) {

@@ -64,6 +64,41 @@ async fn wait_without_a_supplied_outcome_times_out() {
 }
 
 #[tokio::test]
+async fn call_that_a_retry_may_skip_causes_one_warning() {
+    async fn handler(context: Context, calls: &str) -> Result<(), JobError> {
+        let signal = context.listen("go", None).await?;
+        for call in calls.split(' ') {
+            match call {
+                "resume" => assert_eq!(context.last_checkpoint(), None),
+                "checkpoint" => context.checkpoint("1")?,
+                "read" => assert!(signal.result().await?.is_some()),
+                "follow-up" => context.enqueue_on_success(&Pack(1))?,
+                step => {
+                    let add = || std::future::ready(context.enqueue_on_success(&Pack(1)));
+                    context.step(step, add).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+    let checkpoint = Some("CallMayBeSkipped: a checkpoint follows");
+    for (calls, warning) in [
+        ("plan pack", Some(r#"CallMayBeSkipped: step "plan" called"#)),
+        ("resume follow-up checkpoint follow-up checkpoint", checkpoint),
+        ("resume follow-up resume checkpoint", checkpoint),
+        ("follow-up checkpoint", checkpoint),
+        ("resume read checkpoint", checkpoint),
+        ("read follow-up resume checkpoint follow-up", None),
+    ] {
+        let mut test = TestContext::new::<Pack>().with_signal("go", 1);
+        test.run(|context| handler(context, calls)).await.unwrap();
+        let log = test.log();
+        assert_eq!(log.len(), usize::from(warning.is_some()), "{calls}");
+        assert!(warning.is_none_or(|start| log[0].starts_with(start)), "{calls}");
+    }
+}
+
+#[tokio::test]
 async fn supplied_child_failure_reaches_the_handler() {
     let mut test = approved().with_child_failure("large", JobError::permanent("too heavy").with_class("Weight"));
     let error = test.run(fulfil).await.unwrap_err();

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import logging
 import math
 import numbers
@@ -89,6 +90,9 @@ class Context(Waits):
 
     _step_state: Steps | None = None
     _checkpoint_guard: CheckpointGuard | None = None
+    # The result of `_count_required_calls` at the first `resume`. A checkpoint cannot make a retry skip those calls.
+    _calls_before_resume = 0
+    _has_warned_of_skip = False
     _is_grouped = False
     # The thread that calls the handler.
     _thread = 0
@@ -332,6 +336,21 @@ class Context(Waits):
         line.at.FromNanoseconds(time.time_ns())
         self._sink.record(self, lambda notes: notes.add_line(line))
 
+    def _warn(self, warning: str, problem: str) -> None:
+        """Writes to the worker's logger and to the job's log, even while replayed lines are dropped."""
+        contextvars.Context().run(logging.getLogger("muster").warning, "Job %s: %s: %s", self.id, warning, problem)
+        self._write_log(f"WARNING muster: {warning}: {problem}")
+
+    def _warn_of_skip(self, problem: str) -> None:
+        """Warns before the attempt fails, because a crash leaves no opportunity to do so."""
+        if not self._has_warned_of_skip:
+            self._has_warned_of_skip = True
+            self._warn("CallMayBeSkipped", problem)
+
+    def _count_required_calls(self) -> int:
+        """Counts the follow-up jobs and received signals, which a later run must add and receive again."""
+        return len(self._children) + (len(self._step_state.signals.received) if self._step_state else 0)
+
     def checkpoint(self, state: object) -> None:
         """Saves JSON state for the next attempt. It becomes durable within about two seconds, not on return."""
         data = self._codec.encrypt_result(self.id, _roundtrip.encode("checkpoint", state, type(state)))
@@ -339,11 +358,18 @@ class Context(Waits):
             raise CheckpointTooLarge(f"the checkpoint has {len(data)} bytes; the limit is {_CHECKPOINT_BYTES_MAX}")
         if guard := self._checkpoint_guard:
             guard.before_checkpoint()
+        if self._count_required_calls() > self._calls_before_resume:
+            self._warn_of_skip(
+                "a checkpoint follows on_success or a received signal, so a retry that skips that call loses the "
+                "follow-up job or leaves the signal unread; make the call after the last checkpoint, or before resume "
+                "in every attempt"
+            )
         self._sink.record(self, lambda notes: setattr(notes, "checkpoint", data), flush=True)
 
     def resume(self, default: T, *, type: Any = Any) -> T:
         """Returns the last checkpoint of an earlier attempt, converted to `type`, or `default` if there is none."""
-        self._checkpoint_guard = self._checkpoint_guard or CheckpointGuard()
+        if self._checkpoint_guard is None:
+            self._checkpoint_guard, self._calls_before_resume = CheckpointGuard(), self._count_required_calls()
         try:
             data = self._codec.decrypt_result(self._job.checkpoint)
         except DecryptionError as error:
@@ -455,6 +481,10 @@ class Context(Waits):
         self._children_bytes += spec.ByteSize()
         if enclosing := enclosing_steps(self):
             self._steps.follow_ups.append((spec, enclosing))
+            self._warn_of_skip(
+                f"step {enclosing[-1]!r} called on_success, so a retry that skips the step loses the follow-up job; "
+                "call on_success outside the step"
+            )
         if guard := self._checkpoint_guard:
             guard.has_follow_up = True
 

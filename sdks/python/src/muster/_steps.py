@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import contextvars
-import logging
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -116,7 +114,7 @@ class Steps:
                 raise StepMismatch(f"step {name!r} was stored with {types}; give the new step another name")
             if self.ledger.mark_called(key):
                 problem = "completed before an outcome that the handler has already received in this run"
-                self.warn("ReplayOrderChanged", f"step {name!r} {problem}")
+                self._context._warn("ReplayOrderChanged", f"step {name!r} {problem}")
             if self._uncompensated and key not in self._opened:
                 self._note_compensation(record.opened_position if record and not self._is_early_signal(key) else None)
             if record is None:
@@ -175,12 +173,6 @@ class Steps:
     def is_ordered(self) -> Op[bool]:
         """Returns whether later runs can expect the current call. A checkpoint may make them skip it."""
         return (yield from self.driver.is_queued()) and self._context._checkpoint_guard is None
-
-    def warn(self, warning: str, problem: str) -> None:
-        """Writes to the worker's logger and to the job's log, even while replayed lines are dropped."""
-        context = self._context
-        contextvars.Context().run(logging.getLogger("muster").warning, "Job %s: %s: %s", context.id, warning, problem)
-        context._write_log(f"WARNING muster: {warning}: {problem}")
 
     def finish(self) -> Op[None]:
         """After the handler has returned, waits for its unawaited steps. Raises if the attempt must not succeed."""

@@ -186,7 +186,7 @@ class Waits:
         record = context._steps.records[key]
         if is_replayed and record.arguments_digest and record.arguments_digest != digest():
             problem = f"step {name!r} keeps the child that it started earlier with other arguments"
-            context._steps.warn("ChildArgumentsChanged", problem)
+            context._warn("ChildArgumentsChanged", problem)
         child = ChildHandle(context, key, decode)
         child.id = record.child_id
         return child

@@ -57,6 +57,8 @@ export class Attempt<State> implements JobContext<State> {
   #waits: Waits | undefined;
   #children: Children | undefined;
   #checkpointGuard: CheckpointGuard | undefined;
+  /** The value of `#requiredCalls` at the first `resume`. A checkpoint cannot make a retry skip those calls. */
+  #callsBeforeResume = 0;
   #parents: Record<string, ParentResult> | undefined;
   #failedJob: FailedJob | undefined;
   #continuation: Continuation | undefined;
@@ -158,6 +160,11 @@ export class Attempt<State> implements JobContext<State> {
     return this.#steps?.functions.caller !== undefined;
   }
 
+  /** The number of follow-up jobs and received signals, which a later run must add and receive again. */
+  get #requiredCalls(): number {
+    return (this.#children?.count ?? 0) + (this.#steps?.journal.readSignals?.size ?? 0);
+  }
+
   get parents(): Record<string, ParentResult> {
     const { codec } = this.#scope;
     return (this.#parents ??= Object.fromEntries(
@@ -238,10 +245,17 @@ export class Attempt<State> implements JobContext<State> {
   readonly checkpoint = (value: unknown): void => {
     const plain = encodeValue("checkpoint", value);
     this.#checkpointGuard?.beforeCheckpoint();
+    if (this.#requiredCalls > this.#callsBeforeResume) {
+      const message =
+        "A checkpoint follows onSuccess or a received signal, so a retry that skips that call loses the follow-up " +
+        "job or leaves the signal unread; make the call after the last checkpoint, or before resume in every attempt";
+      this.#warnInLog("CallMayBeSkipped", message);
+    }
     this.#note({ checkpoint: sealValue(this.#scope.codec, this, "checkpoint", plain, CHECKPOINT_LIMIT) });
   };
 
   readonly resume = <T>(): T | undefined => {
+    if (!this.#checkpointGuard) this.#callsBeforeResume = this.#requiredCalls;
     this.#checkpointGuard ??= new CheckpointGuard();
     try {
       return decodeJsonOrBytes(this.#scope.codec.openResult(this, this.#job.checkpoint)) as T | undefined;
@@ -300,12 +314,16 @@ export class Attempt<State> implements JobContext<State> {
   readonly onSuccess = (job: AnyJob, input: unknown, options: EnqueueOptions = {}): void => {
     if (this.#steps?.driver.interruption) return;
     if (this.#finished) throw new InvalidArgumentError("onSuccess", "was called after the handler returned");
-    (this.#children ??= new Children(this.#scope, this.metadata)).add(
-      { job, input, options },
-      this.#steps?.functions.caller,
-    );
+    const caller = this.#steps?.functions.caller;
+    (this.#children ??= new Children(this.#scope, this.metadata)).add({ job, input, options }, caller);
     this.#steps?.functions.noteFollowUp();
     this.#checkpointGuard?.noteFollowUp();
+    if (caller) {
+      const message =
+        `Step "${caller.name}" called onSuccess, so a retry that skips the step loses the follow-up job; ` +
+        "call onSuccess outside the step";
+      this.#warnInLog("CallMayBeSkipped", message);
+    }
   };
 
   readonly extendBatch = (requests: readonly JobRequest[]): Promise<void> => {

@@ -33,6 +33,10 @@ export class Children {
     this.#builder = new SpecBuilder(scope);
   }
 
+  get count(): number {
+    return this.#children.length;
+  }
+
   /** `caller` is the step function that adds the job, if any. */
   add(request: JobRequest, caller: Execution | undefined): void {
     const spec = this.#builder.nested(request, "a child job", newId());

@@ -9,10 +9,13 @@ pub(in crate::worker) struct CheckpointGuard {
     signal: Option<String>,
     has_follow_up: bool,
     skips_follow_up: bool,
+    /// True once the handler has added a follow-up job or received a signal. The first `last_checkpoint` resets it.
+    has_skippable_call: bool,
 }
 
 impl CheckpointGuard {
     pub(in crate::worker) fn note_resume(&mut self) {
+        self.has_skippable_call &= self.has_resumed;
         self.has_resumed = true;
     }
 
@@ -26,9 +29,15 @@ impl CheckpointGuard {
 
     pub(super) fn note_follow_up(&mut self) {
         self.has_follow_up = self.has_resumed;
+        self.has_skippable_call = true;
     }
 
-    pub(in crate::worker) fn before_checkpoint(&mut self) -> Result<(), JobError> {
+    pub(super) fn note_received_signal(&mut self) {
+        self.has_skippable_call = true;
+    }
+
+    /// Returns true if the checkpoint may make a retry skip a follow-up job or a received signal.
+    pub(in crate::worker) fn before_checkpoint(&mut self) -> Result<bool, JobError> {
         if let Some(name) = &self.signal {
             let message = format!(
                 "the signal {name:?} is received between `last_checkpoint` and `checkpoint`, so a later run could \
@@ -37,7 +46,7 @@ impl CheckpointGuard {
             return Err(JobError::permanent(message).with_class("StepNotKept"));
         }
         self.skips_follow_up = self.has_follow_up;
-        Ok(())
+        Ok(self.has_skippable_call)
     }
 
     pub(super) fn suspension_error(&self) -> Option<JobError> {

@@ -298,6 +298,10 @@ impl Context {
     pub(super) fn mark_read(&self, id: &v1::StepId) -> v1::StepRecord {
         let read = self.steps().waits().timeline(|timeline| timeline.read(id));
         let (record, is_first) = read.unwrap_or_default();
+        if id.signal_number != 0 && record.state() == v1::StepState::Succeeded {
+            let waits = self.steps().waits();
+            waits.checkpoint_guard(super::CheckpointGuard::note_received_signal);
+        }
         if is_first && record.r#type() != v1::StepType::Function {
             crate::spans::wait(type_name(record.r#type()), &record);
         }
