@@ -230,6 +230,16 @@ def test_events(app):
     assert app.handle(published.jobs["sum"]).result(TIMEOUT) == 5
 
 
+def test_event_rule_warns_of_the_options_that_only_the_definition_has(cluster, caplog):
+    with muster.App(address=cluster.address, timeout=TIMEOUT, attempt_timeout=TIMEOUT) as own:
+        own.job("mail", queue="mail", max_attempts=3, compress=True)(lambda: None)
+        own.set_event_rule("mail", event="sent", kind="mail", queue="mail", max_attempts=None)
+        assert not caplog.messages
+        own.set_event_rule("mail", event="sent", kind="mail", max_attempts=5)
+        own.delete_event_rule("mail")
+    assert ["definition of 'mail': queue." in message for message in caplog.messages] == [True]
+
+
 def test_schedules(app):
     declared = eventually(lambda: [schedule for schedule in app.list_schedules() if schedule.name == "declared"])
     assert (declared[0].cron, declared[0].zone) == ("0 2 * * *", "Europe/Berlin")

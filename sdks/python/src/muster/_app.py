@@ -136,6 +136,7 @@ class App(Client):
             handler = Handler(kind, function, raw=False, isolate=isolate, versions=accepted, recheck=recheck)
             job: Job[Any, Any] = Job(self, self._register(handler), options)
             handler.prepare = job.prepare
+            handler.option_names = frozenset(name for name, value in options.items() if value is not None)
             return job
 
         return define
@@ -164,6 +165,10 @@ class App(Client):
             if handler.versions[0] <= (version or 1) <= handler.versions[1]:
                 return handler
         return self._handlers["*"][0] if "*" in self._handlers else handler
+
+    def _defined_options(self, kind: str, version: int) -> frozenset[str]:
+        handler = self._find_handler(kind, version)
+        return handler.option_names if handler else frozenset()
 
     def _versions(self, kind: str) -> tuple[int, int]:
         """A worker announces one range of versions per kind, so its handlers must cover that range without gaps."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import logging
 import uuid
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, TypeVar
@@ -261,8 +262,20 @@ class Client:
             if not isinstance(hook, NewJob):
                 raise check.invalid("on_failure", hook, "a NewJob")
             rule.job.on_failure.CopyFrom(self._connection.prepare(hook, name, rule.job.tenant))
+        if omitted := self._defined_options(kind, rule.job.schema_version).difference(options, forbidden):
+            logging.getLogger("muster").warning(
+                "The event rule %r does not use these options of the definition of %r: %s. Pass them to "
+                "set_event_rule, or pass None for their defaults",
+                name,
+                kind,
+                ", ".join(sorted(omitted)),
+            )
         yield from self._connection.check_options((rule.job,))
         yield from self._connection.call(events_pb2.SetEventRuleRequest(rule=rule), events_pb2.SetEventRuleResponse)
+
+    def _defined_options(self, kind: str, version: int) -> frozenset[str]:
+        """Returns the names of the options in the definition of a job. Only an `App` has definitions."""
+        return frozenset()
 
     def _delete_event_rule(self, name: str) -> Op[None]:
         """Deletes an event rule. Its jobs are not affected."""

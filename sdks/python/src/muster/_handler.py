@@ -46,6 +46,8 @@ class Handler:
         self.recheck = check.flag("recheck", recheck)
         #: Encodes arguments with the options of the job's definition. A raw handler has none.
         self.prepare: Callable[..., NewJob[Any]] | None = None
+        #: The names of the options that the job's definition sets.
+        self.option_names: frozenset[str] = frozenset()
         self.is_async = is_async(function)
         #: If set, this runs the job instead of `function`, as part of a group.
         self.run_in_group: Callable[[Context, dict[str, Any]], Awaitable[Any]] | None = None
