@@ -81,6 +81,13 @@ def test_reports_travel_with_the_next_fetch(site, queue):
     assert "ReportAttemptRequest" not in runs(site.directory / "calls")
 
 
+def test_lost_fetch_response_delays_no_task(site, queue):
+    result = site.add.apply_async((1, 2), queue=queue)
+    with site.worker("--queues", queue, "--concurrency=1", "--include=celery_lost_fetch"):
+        job = site.handle(result).wait(TIMEOUT)
+    assert (job.state, job.crashes, runs(site.directory / "lost")) == ("succeeded", 0, [job.id])
+
+
 def test_large_result_binary_message_and_custom_id(site):
     result = site.text.apply_async((300_000,), compression="zlib", task_id="report 17")
     assert result.get(**WAIT) == "x" * 300_000

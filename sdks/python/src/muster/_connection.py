@@ -35,7 +35,6 @@ _SELF_IDENTIFYING = (
     "SignalWithStart",
     "ConfirmStart",
     "ExtendBatch",
-    "FetchJobs",
     "Heartbeat",
     "ReportAttempt",
 )
