@@ -87,6 +87,11 @@ def replaced(self, number):
     return self.replace(add.s(number, 1))
 
 
+@app.task(bind=True)
+def replace_with(self, replacement):
+    return self.replace(app.signature(replacement))
+
+
 @app.task
 def touch(*_, path):
     Path(path).touch()

@@ -8,6 +8,7 @@ stores states that have no place in a job, even for tasks that were never sent. 
 from __future__ import annotations
 
 import contextlib
+import functools
 import time
 from collections.abc import Callable
 from typing import Any
@@ -25,6 +26,7 @@ from .._ops import run
 from .._proto import workers_pb2
 from . import _deleted_results, _groups, _internals, _records  # noqa: F401 (the first connects to Celery's signals)
 from ._attempts import attempt_of, current_request, has_lost_lease
+from ._chord_headers import poll_after_header
 from ._chord_polls import routed_like_first_task, storing_for_chord
 from ._config import backend_config
 from ._errors import TransientError, backend_errors, explain
@@ -92,7 +94,8 @@ class Backend(BaseBackend):
         super().mark_as_revoked(task_id, reason, **storing_for_chord(options))
 
     def fallback_chord_unlock(self, header_result: Any, body: Any, *arguments: Any, **options: Any) -> None:
-        super().fallback_chord_unlock(header_result, routed_like_first_task(self.app, body), *arguments, **options)
+        send, routed = super().fallback_chord_unlock, routed_like_first_task(self.app, body)
+        poll_after_header(header_result, functools.partial(send, header_result, routed, *arguments, **options))
 
     def wait_for_pending(
         self,

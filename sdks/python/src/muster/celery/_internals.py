@@ -12,6 +12,7 @@ import math
 import sys
 import traceback
 from collections.abc import Callable, Iterator
+from types import FrameType
 from typing import Any
 
 import celery
@@ -194,10 +195,25 @@ def is_revoked(request: Any) -> bool:
     return bool(request._already_revoked)
 
 
+def _frames() -> Iterator[FrameType]:
+    return (frame for frame, _ in traceback.walk_stack(sys._getframe(1)))
+
+
 def _callers() -> Iterator[tuple[str, str]]:
     """Yields the module and the name of each function on the stack, innermost first."""
-    for frame, _ in traceback.walk_stack(sys._getframe()):
+    for frame in _frames():
         yield frame.f_globals.get("__name__", ""), frame.f_code.co_name
+
+
+def unsent_header() -> Any:
+    """Returns the group that Celery sends after the current call of the backend's `apply_chord`, or None.
+
+    A wrapper of `chord.run` would miss a process's first chord, during which Celery imports the backend.
+    """
+    for frame, caller in itertools.pairwise(_frames()):
+        if frame.f_code.co_name == "apply_chord" and caller.f_globals.get("__name__") == "celery.canvas":
+            return caller.f_locals.get("header")
+    return None
 
 
 def is_sending_error_callback() -> bool:

@@ -31,6 +31,8 @@ ORIGIN = "muster_origin"
 REPLAY = "muster_replay_of"
 #: When a command was sent, or the task that a message continues, in milliseconds. See `_revocations`.
 SENT_AT = "muster_sent_at"
+#: The message property with the tag of the job, and the argument of a chord's poll. See `_chord_headers`.
+HEADER_TAG = "muster_header_tag"
 #: The metadata entry of a job that its own task sent, for example to a dead-letter queue. The task's outcome stands.
 COPY = "muster_copy"
 
@@ -51,7 +53,7 @@ def envelope_of(message: dict[str, Any]) -> dict[str, Any]:
 def to_job(
     message: dict[str, Any], id: str, key: str | None, queue: str, priority: Priority | None, is_copy: bool
 ) -> NewJob[Any]:
-    headers = message["headers"]
+    headers, tag = message["headers"], message["properties"].get(HEADER_TAG)
     return NewJob(
         kind_of(headers["task"]),
         json.dumps(envelope_of(message)).encode(),
@@ -64,6 +66,7 @@ def to_job(
         run_at=maybe_make_aware(maybe_iso8601(headers["eta"])) if headers.get("eta") else None,
         # Retries and replacements reuse the task id, so it cannot be the job id.
         metadata={"correlation_id": str(headers["id"]), **({COPY: "true"} if is_copy else {})},
+        tags=[tag] if tag else None,
         max_attempts=_ATTEMPTS,
         # Celery enforces its own time limits, and has none by default.
         timeout=MONTH,

@@ -11,7 +11,7 @@ from celery.exceptions import Reject
 
 from .. import _values as check
 from .._errors import ClusterError, InvalidArgument, OutcomeUnknown
-from . import _chord_polls, _continuations, _full_backlog, _internals, _message
+from . import _chord_headers, _chord_polls, _continuations, _full_backlog, _internals, _message
 from ._attempts import attempt_of, current_request, has_lost_lease
 from ._config import Config
 from ._errors import TOO_LARGE, LeaseLost, TransientError, broker_errors, explain
@@ -52,6 +52,7 @@ def _enqueue(channel: Any, config: Config, message: dict[str, Any], queues: list
         message["properties"][_message.SENT_AT] = request.properties[_message.ATTEMPT]["sent_at"]
     if successor:
         _continuations.pass_origin(request, message)
+    _chord_headers.pass_tag(request, message, is_continuation=callback or successor)
     digest = hash((str(headers["id"]), headers["task"], headers.get("retries"), message["body"], *queues))
     earlier = _unconfirmed.pop(digest, None)
     ids = earlier or [check.new_id() for _ in queues]

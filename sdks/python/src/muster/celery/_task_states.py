@@ -117,16 +117,29 @@ class TaskStates:
             source = source_among(self.latest(task_id, []))
         return (source and metas[source.id]) or {"status": states.PENDING, "result": None}
 
-    def has_lost_result(self, task_id: str, was_ready: bool) -> bool:
-        """Whether the task has finished, but the job or record with its final state has been deleted."""
+    def last_job(self, task_id: str) -> JobInfo | None:
+        """Returns the task's latest finished job that is not a record."""
+        return next((job for job in self.latest(task_id) if job.kind != RECORD), None)
+
+    def may_continue(self, task_id: str) -> bool:
+        """Whether the task has a live job, or has been replaced or ignored, so that its last job has no result."""
+        if self.latest(task_id, LIVE):
+            return True
         with contextlib.suppress(NotFound):
-            # The job of a task whose result is in a record has an empty result.
-            jobs = () if was_ready else (job for job in self.latest(task_id) if job.kind != RECORD)
-            was_ready = was_ready or any(job.state == "succeeded" and self.read(job) == {} for job in jobs)
-        # A task that has been redriven or sent again has a live job.
-        if not was_ready or self.latest(task_id, LIVE):
-            return False
-        return self.current(task_id)["status"] not in states.READY_STATES
+            job = self.last_job(task_id)
+            return job is not None and job.state == "succeeded" and self.read(job) is None
+        return False
+
+    def is_idle(self, tag: str) -> bool:
+        """Whether no live job has this tag. A scan can miss the successor of a job that finishes meanwhile."""
+        finished = self._newest(tag, _FINISHED)
+        return not self._newest(tag, LIVE) and self._newest(tag, _FINISHED) == finished
+
+    def _newest(self, tag: str, in_states: list[Any]) -> str | None:
+        request = pb.ListJobsRequest(tag=tag, states=in_states, page_size=1)
+        while not (response := self._call(request, pb.ListJobsResponse)).jobs and response.next_page_token:
+            request.page_token = response.next_page_token
+        return response.jobs[0].id if response.jobs else None
 
     def unseen(self, task_id: str, seen: set[str]) -> Iterator[dict[str, Any]]:
         """Yields the latest states that are not final and not in `seen`, oldest first, and adds them to it."""
