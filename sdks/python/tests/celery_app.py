@@ -61,7 +61,7 @@ def text(length):
 
 
 @app.task
-def decline(*_):
+def decline(*_, crash=False):
     raise Declined("card declined", 402)
 
 

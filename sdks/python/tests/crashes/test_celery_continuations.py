@@ -124,6 +124,24 @@ def test_process_that_is_lost_after_sending_does_not_repeat_later_steps(site, tm
     assert runs(tmp_path / "runs").count("retry") == 3
 
 
+def test_error_callbacks_are_sent_once_per_failed_job(cluster, site, tmp_path):
+    callbacks = [site.note_failure.s(), site.note_failure.s(), site.note_failure.si("chain") | step(site, "next")]
+    failing = site.decline.s(crash=True).set(link_error=callbacks)
+    repeated = failing.delay()
+    # This job dies of its first crash, so an outcome job reports its failure again.
+    cluster.cli("kind", "set", site.decline.name, "--max-crashes", "1", "--tenant", site.options["tenant"])
+    dead = failing.delay()
+    handles = [site.handle(repeated), site.handle(dead)]
+    with site.worker(lease=5):
+        eventually(lambda: site.client.list_jobs(kind="celery.outcome.celery"))
+        wait_until_idle(site)
+        assert [outcomes(handle) for handle in handles] == [["crashed", "failed"], ["crashed"]]
+        assert sorted(runs(tmp_path / "errors")) == sorted([repeated.id, dead.id, "chain"] * 2)
+        assert runs(tmp_path / "steps") == ["next"] * 2
+        handles[0].redrive()
+        eventually(lambda: runs(tmp_path / "errors").count(repeated.id) == 4)
+
+
 def test_chain_can_be_sent_twice_with_the_same_task_ids(site, tmp_path):
     chain = step(site, "first").set(task_id="first") | step(site, "second").set(task_id="second")
     chain.delay()

@@ -4,12 +4,17 @@ A *continuation* is a callback, the next step of a chain, the body of a chord, a
 the task's id. Its idempotency key combines its task id with the *origin* of the sending task, which is the id of that
 task's first job. The task id alone is not sufficient, because an application may send it twice on purpose. Messages of
 the same attempt are never duplicates of each other.
+
+An error callback is identified by its name and the job that fails, so a redrive that fails sends it again.
 """
 
 from __future__ import annotations
 
+import contextlib
+import contextvars
 import hashlib
 import uuid
+from collections.abc import Iterator
 from typing import Any
 
 from celery import signals
@@ -19,6 +24,23 @@ from ._attempts import attempt_of
 from ._message import ORIGIN
 
 CHORD_UNLOCK = "celery.chord_unlock"
+
+_failing = contextvars.ContextVar[dict[str, Any] | None]("failing", default=None)
+
+
+@contextlib.contextmanager
+def failing_job(id: str) -> Iterator[None]:
+    """Marks code that may send a job's error callbacks from outside its task."""
+    token = _failing.set({"id": id})
+    try:
+        yield
+    finally:
+        _failing.reset(token)
+
+
+def sender_of(request: Any) -> dict[str, Any]:
+    """Returns the attempt or the failing job on whose behalf messages are sent, or else an empty dict."""
+    return attempt_of(request) or _failing.get() or {}
 
 
 def is_successor(request: Any, headers: dict[str, Any]) -> bool:
@@ -57,8 +79,7 @@ def identify(channel: Any, request: Any, message: dict[str, Any]) -> str:
         # This task gets a random id, so the tasks of the chord's header identify it.
         task = [member[0][0] for member in sent.kwargs["result"]]
     # Each attempt gives a nested chord a new group id. Redis would never complete a header that mixes two of them.
-    steps = [{"chord": sent.chord, "group_id": sent.group}, *(step["options"] for step in sent.chain or ())]
-    groups = [step.get("group_id") for step in steps if step.get("chord")]
+    groups = _chord_groups(sent)
     # A task can reset `request.retries`, so only the job that sends a retry distinguishes it from earlier ones.
     is_retry = task == request.id and _generation(sent)[0] == _generation(request)[0]
     sender = request.properties[_message.ATTEMPT]["id"] if is_retry else None
@@ -67,20 +88,38 @@ def identify(channel: Any, request: Any, message: dict[str, Any]) -> str:
     return repr((origin_of(request), sender, task, sent.task, generation, groups))
 
 
-def keys_of(request: Any, identity: str, queues: list[str]) -> list[str]:
+def identify_error_callback(channel: Any, sender: dict[str, Any], message: dict[str, Any]) -> str | None:
+    """Like `identify`, but returns None unless the message is an error callback."""
+    failed = _internals.failed_task_id() if sender else None
+    if failed is None:
+        return None
+    sent = _message.context_of_unsent(channel, message)
+    # Each attempt gives the tasks new ids, so a chord that mixed two attempts would never finish.
+    if sent.task == CHORD_UNLOCK or _chord_groups(sent):
+        return None
+    return repr((sender["id"], failed, sent.task))
+
+
+def _chord_groups(sent: Any) -> list[str | None]:
+    """Returns the group ids of the headers that contain the task or a later step of its chain."""
+    steps = [{"chord": sent.chord, "group_id": sent.group}, *(step["options"] for step in sent.chain or ())]
+    return [step.get("group_id") for step in steps if step.get("chord")]
+
+
+def keys_of(sender: dict[str, Any], identity: str, queues: list[str]) -> list[str]:
     """Returns the idempotency key of a continuation in each queue."""
-    earlier = _sent(request).get(identity, 0)
+    earlier = _sent(sender).get(identity, 0)
     digests = (hashlib.sha256(repr((identity, earlier, queue)).encode()).hexdigest() for queue in queues)
     return [f"celery.next:{digest[:32]}" for digest in digests]
 
 
-def count_sent(request: Any, identity: str) -> None:
-    _sent(request)[identity] = _sent(request).get(identity, 0) + 1
+def count_sent(sender: dict[str, Any], identity: str) -> None:
+    _sent(sender)[identity] = _sent(sender).get(identity, 0) + 1
 
 
-def _sent(request: Any) -> dict[str, int]:
-    """Returns how often the attempt has sent each continuation."""
-    counts: dict[str, int] = request.properties[_message.ATTEMPT].setdefault("sent", {})
+def _sent(sender: dict[str, Any]) -> dict[str, int]:
+    """Returns how often the sender has sent each continuation."""
+    counts: dict[str, int] = sender.setdefault("sent", {})
     return counts
 
 

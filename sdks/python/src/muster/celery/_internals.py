@@ -221,6 +221,18 @@ def is_sending_error_callback() -> bool:
     return any(function == "_call_task_errbacks" for _, function in _callers())
 
 
+def failed_task_id() -> str | None:
+    """Returns the id of the task whose error callback Celery is sending. A callback's own `delay()` does not count."""
+    callees: list[str] = []
+    for frame in _frames():
+        if frame.f_code.co_name == "_call_task_errbacks":
+            # Celery calls the signature of a chain or group, which sends it.
+            is_sent = callees[-1] == "apply_async" or callees[-2:] == ["apply_async", "__call__"]
+            return str(frame.f_locals["request"].id) if is_sent else None
+        callees.append(frame.f_code.co_name)
+    return None
+
+
 def is_sending_callback() -> bool:
     """Whether Celery is sending the next step of a chain, a linked task or a chord's body."""
     if not _BEFORE_5_7:

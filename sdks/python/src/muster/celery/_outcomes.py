@@ -23,6 +23,7 @@ from .._connection import Connection
 from . import _internals, _revocations
 from ._attempts import is_lost
 from ._chords import has_unsent_body, may_have_sent_body
+from ._continuations import failing_job
 from ._errors import LeaseLost, TransientError
 from ._leases import Lease
 from ._message import ATTEMPT
@@ -155,7 +156,7 @@ class _Tracker:
     def on_timeout(self, soft: bool, timeout: float) -> None:
         """For the hard time limit, the pool calls this after `on_failure`."""
         if not self._ignores_time_limit:
-            with handling_task():
+            with handling_task(), failing_job(self._lease.job.id):
                 self._on_timeout(soft, timeout)
 
     def on_failure(self, info: Any, *arguments: Any, **options: Any) -> None:
@@ -171,7 +172,7 @@ class _Tracker:
             state.task_ready(self._request)
             return
         try:
-            with handling_task():
+            with handling_task(), failing_job(self._lease.job.id):
                 self._on_failure(_internals.complete_failure(self._request, info, error), *arguments, **options)
         finally:
             if isinstance(error, Retry | Ignore):

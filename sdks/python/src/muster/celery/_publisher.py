@@ -47,7 +47,9 @@ def _enqueue(channel: Any, config: Config, message: dict[str, Any], queues: list
     callback = request is not None and _internals.is_sending_callback()
     successor = request is not None and not callback and _continuations.is_successor(request, headers)
     identity = _continuations.identify(channel, request, message) if callback or successor else None
-    keys = _continuations.keys_of(request, identity, queues) if identity else [None] * len(queues)
+    sender = _continuations.sender_of(request)
+    keyed_as = _continuations.identify_error_callback(channel, sender, message) or identity
+    keys = _continuations.keys_of(sender, keyed_as, queues) if keyed_as else [None] * len(queues)
     if identity:
         message["properties"][_message.SENT_AT] = request.properties[_message.ATTEMPT]["sent_at"]
     if successor:
@@ -80,10 +82,10 @@ def _enqueue(channel: Any, config: Config, message: dict[str, Any], queues: list
         except ClusterError as error:
             uncertain |= isinstance(error, OutcomeUnknown)
             # In a conflict, an earlier publish took effect, and differs only in details such as `eta` or a result.
-            if not ((earlier or identity) and error.reason == "JOB_CONFLICT"):
+            if not ((earlier or keyed_as) and error.reason == "JOB_CONFLICT"):
                 raise
-        if identity:
-            _continuations.count_sent(request, identity)
+        if keyed_as:
+            _continuations.count_sent(sender, keyed_as)
 
     try:
         outlast_outage(connection, send, must_not_fail)

@@ -28,6 +28,7 @@ from .._proto import jobs_pb2 as pb
 from .._proto import workers_pb2
 from . import _message
 from ._config import Config
+from ._continuations import failing_job
 from ._leases import Fetcher, Lease
 from ._outages import log, outlast_outage
 from ._outcomes import PROCESS_ERRORS
@@ -145,7 +146,8 @@ def run_outcome_job(config: Config, worker: Any, channel: Any, lease: Lease) -> 
         # The worker may have been lost after it stored the task's result.
         if isinstance(backend, DisabledBackend) or backend.get_state(request.id) != states.SUCCESS:
             log.info("The job of task %s[%s] is %s", request.task, request.id, job.state)
-            record_failure(worker.app, request, error_of(job))
+            with failing_job(job.id):
+                record_failure(worker.app, request, error_of(job))
             if job.state != "dead" and worker.event_dispatcher:
                 details = {"terminated": False, "signum": None, "expired": job.state == "expired"}
                 worker.event_dispatcher.send("task-revoked", uuid=request.id, **details)
