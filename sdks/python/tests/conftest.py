@@ -5,7 +5,7 @@ import uuid
 import pytest
 
 from harness import WorkerProcess
-from muster_harness import TIMEOUT, Cluster
+from muster_harness import TIMEOUT, Cluster, running_postgres
 from postgres import Postgres
 
 pytest_plugins = ["pytest_muster"]
@@ -59,11 +59,12 @@ def start_worker(app, cluster, queue, tmp_path):
 
 
 @pytest.fixture(scope="session")
-def postgres(cluster):
+def postgres(cluster, tmp_path_factory):
     """A database with the default outbox table and a running relay."""
     if "MUSTER_POSTGRES_BIN" not in os.environ:
         pytest.skip("needs PostgreSQL, which scripts/sdk-python installs")
-    with Postgres() as postgres:
+    with running_postgres() as url:
+        postgres = Postgres(url, tmp_path_factory.mktemp("outbox"))
         postgres.create_outbox()
         with postgres.relay(cluster):
             yield postgres

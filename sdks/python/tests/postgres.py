@@ -1,51 +1,19 @@
-"""Starts a real PostgreSQL server and the outbox relay."""
+"""A test database with an outbox and its relay."""
 
 import contextlib
 import os
-import shutil
-import signal
 import subprocess
-import tempfile
-from pathlib import Path
+from urllib.parse import urlsplit
 
 import psycopg
 
 from harness import environment
-from muster_harness import TIMEOUT, eventually, free_port, run_cli
-
-NOBODY = 65534
+from muster_harness import run_cli
 
 
 class Postgres:
-    """A PostgreSQL server from MUSTER_POSTGRES_BIN."""
-
-    def __enter__(self):
-        programs = Path(os.environ["MUSTER_POSTGRES_BIN"])
-        # PostgreSQL does not run as root, and another user cannot enter pytest's temporary directories.
-        self._directory = Path(tempfile.mkdtemp(prefix="muster-postgres-"))
-        # On macOS, PostgreSQL does not start without a valid locale.
-        options = {"cwd": self._directory, "env": environment(LC_ALL="C"), "stdout": subprocess.DEVNULL}
-        if os.getuid() == 0:
-            os.chown(self._directory, NOBODY, NOBODY)
-            options |= {"user": NOBODY, "group": NOBODY, "extra_groups": []}
-        initdb = [programs / "initdb", "-Ddata", "-Upostgres", "-Atrust", "-EUTF8", "--no-locale", "--no-sync"]
-        subprocess.run(initdb, check=True, timeout=TIMEOUT, **options)
-        self.port = free_port()
-        self.url = f"postgresql://postgres@127.0.0.1:{self.port}/postgres"
-        command = [programs / "postgres", "-Ddata", "-F", "-h127.0.0.1", f"-p{self.port}", "-k", ""]
-        self._process = subprocess.Popen(command, **options)
-
-        def ready():
-            assert self._process.poll() is None, "PostgreSQL exited"
-            return self.execute("SELECT 1")
-
-        eventually(ready, ignore=(psycopg.OperationalError,))
-        return self
-
-    def __exit__(self, *_):
-        self._process.send_signal(signal.SIGQUIT)
-        self._process.wait(TIMEOUT)
-        shutil.rmtree(self._directory)
+    def __init__(self, url, directory):
+        self.url, self.port, self._directory = url, urlsplit(url).port, directory
 
     def execute(self, statement):
         with psycopg.connect(self.url) as connection:

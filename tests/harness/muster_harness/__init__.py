@@ -2,6 +2,7 @@
 
 from .cluster import Cluster
 from .network import HttpError, fetch, free_port, is_listening, request
+from .postgres import running_postgres
 from .processes import CommandError, Process, environment, run, run_cli
 from .waiting import TIMEOUT, eventually
 
@@ -19,4 +20,5 @@ __all__ = [
     "request",
     "run",
     "run_cli",
+    "running_postgres",
 ]
