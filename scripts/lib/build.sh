@@ -108,6 +108,21 @@ release_binary() {
   echo "$binary"
 }
 
+# release_sdks COMMIT: prints the directory of that release's SDKs, which it builds on first use. They use the dependencies that
+# `scripts/sdk-typescript build` installs.
+release_sdks() {
+  local sdks=$CACHE/release-$1/sdks
+  if [ ! -e "$sdks/complete" ]; then
+    git -C "$ROOT" cat-file -e "$1" 2>/dev/null || die "commit $1 is not in this clone; run git fetch --unshallow"
+    mkdir -p "$sdks"
+    git -C "$ROOT" archive "$1:sdks" python/src typescript | tar -x -C "$sdks" || return
+  fi
+  ln -sfn "$ROOT/sdks/typescript/node_modules" "$sdks/typescript/node_modules"
+  [ -e "$sdks/complete" ] || in_directory "$sdks/typescript" node_modules/.bin/tsc >&2 || return
+  touch "$sdks/complete"
+  echo "$sdks"
+}
+
 # setup [TOOL...]: installs what the build needs and selects the native libraries. The list of missing tools includes these.
 setup() {
   "$ROOT/scripts/setup" "$@"
