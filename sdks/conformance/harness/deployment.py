@@ -53,8 +53,8 @@ def read_json(connection: HTTPSConnection) -> Any:
 
 
 class Deployment(Cluster):
-    def __init__(self, directory: Path) -> None:
-        super().__init__(directory, 3, _SETTINGS, listeners=("metrics", "sqs"))
+    def __init__(self, directory: Path, settings: str = "", binary: str | None = None) -> None:
+        super().__init__(directory, 3, f"{_SETTINGS}\n{settings}", listeners=("metrics", "sqs"), binary=binary)
         self.ca = directory / "tls" / "ca.pem"
         self.variables["MUSTER_CA"] = str(self.ca)
         (directory / "sqs-secret").touch(0o600)
@@ -70,4 +70,7 @@ class Deployment(Cluster):
     @property
     def api(self) -> Endpoint:
         """The node that has been running the longest."""
-        return Endpoint(self.ports["api"][next(iter(self.nodes))], self.ca, self.variables["MUSTER_KEY"])
+        return self.endpoint(next(iter(self.nodes)))
+
+    def endpoint(self, node: int) -> Endpoint:
+        return Endpoint(self.ports["api"][node], self.ca, self.variables["MUSTER_KEY"])
