@@ -15,15 +15,14 @@
 //! detected unless the power fails within the interval. The mark is never ahead of the log.
 
 use std::fs::{File, OpenOptions};
-use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use muster_failpoint::failpoint;
 
+use super::background_sync::BackgroundSync;
 use super::record::{ChainEnd, VOTE_BYTES_MAX, Vote, seal, take, unseal};
 use super::types::LogPosition;
 use crate::{Error, Result, files};
@@ -186,8 +185,8 @@ impl HighWaterMark {
 pub(crate) struct HighWaterMarkFiles {
     /// The active copy, followed by the copy that has no unsynced writes.
     copies: [Arc<File>; 2],
-    /// The thread that is syncing the second copy.
-    syncing: Option<JoinHandle<io::Result<()>>>,
+    /// Syncs the second copy.
+    background: BackgroundSync,
 }
 
 impl HighWaterMarkFiles {
@@ -205,7 +204,8 @@ impl HighWaterMarkFiles {
             }
             copies[1].sync_data().map_err(Error::io(SYNCING))?;
         }
-        Ok((Self { copies, syncing: None }, mark))
+        let background = BackgroundSync::spawn("log-mark").map_err(Error::io(SYNCING))?;
+        Ok((Self { copies, background }, mark))
     }
 
     /// Reads the current mark without modifying the directory.
@@ -240,24 +240,12 @@ impl HighWaterMarkFiles {
     pub fn start_sync(&mut self, mark: &HighWaterMark) -> Result<()> {
         self.write_unsynced(mark)?;
         self.copies.swap(0, 1);
-        let file = Arc::clone(&self.copies[1]);
-        let thread = std::thread::Builder::new().name("log-mark".to_owned());
-        self.syncing = thread.spawn(move || file.sync_data()).ok();
-        if self.syncing.is_none() {
-            self.copies[1].sync_data().map_err(Error::io(SYNCING))?;
-        }
-        Ok(())
+        self.background.start(&self.copies[1]).map_err(Error::io(SYNCING))
     }
 
     /// Waits for the result of [`Self::start_sync`].
     pub fn finish_sync(&mut self) -> Result<()> {
-        let Some(thread) = self.syncing.take() else {
-            return Ok(());
-        };
-        let result = thread
-            .join()
-            .unwrap_or_else(|_| Err(io::Error::other("the thread panicked")));
-        result.map_err(Error::io(SYNCING))
+        self.background.finish().map_err(Error::io(SYNCING))
     }
 
     /// Writes the mark to both of its files and syncs them one after the other, so that one copy is always intact. No

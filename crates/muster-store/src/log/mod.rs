@@ -7,6 +7,7 @@
 //! **A failed write or sync is fatal.** The contents of the disk are then unknown, and a second sync may report success
 //! for pages that the kernel has dropped. All later operations fail with [`Error::Failed`], and the node must exit.
 
+mod background_sync;
 mod disk;
 mod extent;
 #[cfg(test)]
