@@ -97,11 +97,10 @@ def stages(word: str) -> list:
     log.warning("processing %s", word)
     job.progress(1, 2, unit="pages", message=word)
     add.on_success(a=job.attempt)
-    resumed = job.resume(None)
     if job.attempt == 1:
         job.checkpoint({"word": word})
         raise RuntimeError(word)
-    return [first_run, resumed]
+    return [first_run, job.resume(None)]
 
 
 @app.job("async-stages", backoff=IMMEDIATELY)

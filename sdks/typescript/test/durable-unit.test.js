@@ -316,7 +316,7 @@ test("a call that a retry may skip causes one warning", async (t) => {
     ["step", 'Step "plan" called onSuccess'],
     ["resume onSuccess checkpoint onSuccess checkpoint", "A checkpoint follows"],
     ["resume onSuccess resume checkpoint", "A checkpoint follows"],
-    ["onSuccess checkpoint", "A checkpoint follows"],
+    ["onSuccess checkpoint"],
     ["listen resume read checkpoint", "A checkpoint follows"],
     ["listen read onSuccess resume checkpoint onSuccess"],
   ]) {

@@ -403,7 +403,7 @@ impl Context {
             self.warn_of_skip(
                 "a checkpoint follows `enqueue_on_success` or a received signal, so a retry that skips that call loses \
                 the follow-up job or leaves the signal unread; make the call after the last checkpoint, or before \
-                `last_checkpoint` in every attempt",
+                `last_checkpoint`",
             );
         }
         self.inner.notes.update(self.fence(), |note| {

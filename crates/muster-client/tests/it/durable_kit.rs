@@ -86,7 +86,7 @@ async fn call_that_a_retry_may_skip_causes_one_warning() {
         ("plan pack", Some(r#"CallMayBeSkipped: step "plan" called"#)),
         ("resume follow-up checkpoint follow-up checkpoint", checkpoint),
         ("resume follow-up resume checkpoint", checkpoint),
-        ("follow-up checkpoint", checkpoint),
+        ("follow-up checkpoint", None),
         ("resume read checkpoint", checkpoint),
         ("read follow-up resume checkpoint follow-up", None),
     ] {

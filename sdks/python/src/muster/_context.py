@@ -358,11 +358,10 @@ class Context(Waits):
             raise CheckpointTooLarge(f"the checkpoint has {len(data)} bytes; the limit is {_CHECKPOINT_BYTES_MAX}")
         if guard := self._checkpoint_guard:
             guard.before_checkpoint()
-        if self._count_required_calls() > self._calls_before_resume:
+        if guard and self._count_required_calls() > self._calls_before_resume:
             self._warn_of_skip(
                 "a checkpoint follows on_success or a received signal, so a retry that skips that call loses the "
-                "follow-up job or leaves the signal unread; make the call after the last checkpoint, or before resume "
-                "in every attempt"
+                "follow-up job or leaves the signal unread; make the call after the last checkpoint, or before resume"
             )
         self._sink.record(self, lambda notes: setattr(notes, "checkpoint", data), flush=True)
 

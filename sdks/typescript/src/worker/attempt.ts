@@ -245,10 +245,10 @@ export class Attempt<State> implements JobContext<State> {
   readonly checkpoint = (value: unknown): void => {
     const plain = encodeValue("checkpoint", value);
     this.#checkpointGuard?.beforeCheckpoint();
-    if (this.#requiredCalls > this.#callsBeforeResume) {
+    if (this.#checkpointGuard && this.#requiredCalls > this.#callsBeforeResume) {
       const message =
         "A checkpoint follows onSuccess or a received signal, so a retry that skips that call loses the follow-up " +
-        "job or leaves the signal unread; make the call after the last checkpoint, or before resume in every attempt";
+        "job or leaves the signal unread; make the call after the last checkpoint, or before resume";
       this.#warnInLog("CallMayBeSkipped", message);
     }
     this.#note({ checkpoint: sealValue(this.#scope.codec, this, "checkpoint", plain, CHECKPOINT_LIMIT) });

@@ -9,13 +9,11 @@ pub(in crate::worker) struct CheckpointGuard {
     signal: Option<String>,
     has_follow_up: bool,
     skips_follow_up: bool,
-    /// True once the handler has added a follow-up job or received a signal. The first `last_checkpoint` resets it.
-    has_skippable_call: bool,
+    has_received_signal: bool,
 }
 
 impl CheckpointGuard {
     pub(in crate::worker) fn note_resume(&mut self) {
-        self.has_skippable_call &= self.has_resumed;
         self.has_resumed = true;
     }
 
@@ -29,11 +27,10 @@ impl CheckpointGuard {
 
     pub(super) fn note_follow_up(&mut self) {
         self.has_follow_up = self.has_resumed;
-        self.has_skippable_call = true;
     }
 
     pub(super) fn note_received_signal(&mut self) {
-        self.has_skippable_call = true;
+        self.has_received_signal = self.has_resumed;
     }
 
     /// Returns true if the checkpoint may make a retry skip a follow-up job or a received signal.
@@ -46,7 +43,7 @@ impl CheckpointGuard {
             return Err(JobError::permanent(message).with_class("StepNotKept"));
         }
         self.skips_follow_up = self.has_follow_up;
-        Ok(self.has_skippable_call)
+        Ok(self.has_follow_up || self.has_received_signal)
     }
 
     pub(super) fn suspension_error(&self) -> Option<JobError> {
