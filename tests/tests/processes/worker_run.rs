@@ -24,6 +24,7 @@ case $payload in
   reject) printf 'line 1 of the trace\nno such order\n' >&2; exit 65 ;;
   version) printf %s "$MUSTER_JOB_SCHEMA_VERSION" ;;
   filtered) exec bash -c 'exec > >(while kill -0 $$ 2> /dev/null; do sleep 0.1; done; cat); printf done' ;;
+  unfinished) printf part; tail -f /dev/null & ;;
   flood) head -c 300000 /dev/zero ;;
   hang) tail -f /dev/null & echo $! > "$1/$MUSTER_JOB_ID"; wait ;;
   gate) echo started >&2; cat "$1/gate" ;;
@@ -99,6 +100,13 @@ async fn streams_and_exit_codes_become_results_logs_and_failures() {
 
     // A filter writes the output only after the command has exited.
     assert_eq!(finish("filtered").await.result, "done");
+
+    let unfinished = finish("unfinished").await;
+    let logs = cluster.muster(&format!("job logs {}", unfinished.id)).await.stdout;
+    assert!(
+        unfinished.result == "part" && logs.contains("the result may be incomplete"),
+        "{logs}"
+    );
 
     let retried = finish("retry").await;
     assert_eq!((retried.state, retried.attempts), (JobState::Succeeded, 2));

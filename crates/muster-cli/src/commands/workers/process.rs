@@ -33,6 +33,8 @@ const TAIL_BYTES_MAX: usize = 8 << 10;
 /// How long to wait for the end of a job command's output after it has exited: once before its process group is killed,
 /// and once afterwards, when only a process that left the group can keep the pipes open.
 const PIPE_TIMEOUT: Duration = Duration::from_secs(2);
+const OUTPUT_OPEN: &str = "the result may be incomplete: a process still had standard output open 2 s after the \
+    command exited; wait for that process in the command, or redirect its output";
 /// How long to wait after a job command exits for a shutdown signal to reach the worker's other processes. A process
 /// manager signals the processes of a service one after another.
 const SIGNAL_SPREAD: Duration = Duration::from_millis(250);
@@ -188,9 +190,10 @@ impl JobCommand {
                 biased;
                 status = child.wait() => {
                     let status = status?;
-                    if status.success() {
-                        // A filter in the process group, such as `tee`, may still be writing the result.
-                        let _ = tokio::time::timeout(PIPE_TIMEOUT, stdout_closed.notified()).await;
+                    // A filter in the process group, such as `tee`, may still be writing the result.
+                    if status.success() && tokio::time::timeout(PIPE_TIMEOUT, stdout_closed.notified()).await.is_err() {
+                        tracing::warn!("{OUTPUT_OPEN}");
+                        context.log(OUTPUT_OPEN);
                     }
                     Ok(self.classify(status, group).await)
                 }
