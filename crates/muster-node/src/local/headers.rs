@@ -56,6 +56,9 @@ pub(super) fn headers(job: &JobContext) -> HeaderMap {
         let attributes = printable(&spec.sqs_metadata().map(|(key, value)| (key, &**value)).collect());
         if attributes.len() <= ATTRIBUTES_MAX {
             add("muster-metadata", &attributes);
+        } else {
+            tracing::warn!(job = %spec.id, limit = ATTRIBUTES_MAX, "the message's attributes do not fit into a header");
+            add("muster-left-out", "muster-metadata");
         }
     }
     // Add one header per metadata pair, for receivers that need only one pair. Keys that are not valid header names are

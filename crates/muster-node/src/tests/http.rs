@@ -4,7 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use muster_core::{Command, JobId, JobRow, JobState, LEVEL_MAX, Parent, WorkflowCommand, WorkflowJob};
+use muster_core::{
+    Command, JobId, JobRow, JobState, LEVEL_MAX, Parent, SqsAction, SqsAttribute, SqsCommand, SqsMessage,
+    SqsQueueChanges, WorkflowCommand, WorkflowJob,
+};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -155,6 +158,32 @@ fn error_class(row: &JobRow) -> &str {
 
 pub(super) fn error_message(row: &JobRow) -> &str {
     row.error.as_ref().map_or("", |error| &error.message)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn omitted_message_attributes_are_reported() {
+    let server = Server::start(|_, _| Some(response("200 OK", "", ""))).await;
+    let (node, fake) = start(worker(format!("http://{}/jobs", server.address))).await;
+    fake.apply(Command::SetLevel { level: LEVEL_MAX });
+    let create = SqsCommand {
+        tenant: "default".into(),
+        queue: "q".into(),
+        action: SqsAction::Create(SqsQueueChanges::default()),
+    };
+    fake.apply(create.into());
+    let attribute = SqsAttribute {
+        name: "note".into(),
+        data_type: "String".into(),
+        value: "x".repeat(5_000).into(),
+    };
+    let mut job = spec(1, "call");
+    job.extras.get_or_insert_default().sqs = Some(Box::new(SqsMessage {
+        attributes: vec![attribute],
+        ..SqsMessage::default()
+    }));
+    run(&node, &fake, job).await;
+    let request = server.requests.lock()[0].clone();
+    assert_eq!(request.header("muster-left-out"), Some("muster-metadata"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
