@@ -8,6 +8,8 @@ use std::time::Duration;
 use muster_client::{AttemptEnd, Enqueue, JobState, OrderingPolicy, RawJob};
 use muster_tests::{Cluster, call_json};
 use serde_json::{Value, json};
+use tokio::io::AsyncReadExt;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 
 const LONG: Duration = Duration::from_secs(40);
@@ -186,6 +188,31 @@ async fn lease_is_valid_on_any_node_and_expires_without_heartbeats() {
     assert_eq!(ended.failure.map(|failure| failure.class), Some("deadline".to_owned()));
 }
 
+/// Forwards connections to a node, but loses the response on the first one and the request on the third. For a worker that
+/// opens one connection per call, those are its first fetch and its first report. Returns the proxy's address.
+async fn lossy_proxy(node: String) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        for number in 1_u32.. {
+            let (mut worker, _) = listener.accept().await.unwrap();
+            let mut node = TcpStream::connect(&node).await.unwrap();
+            tokio::spawn(async move {
+                if number == 1 {
+                    let (mut response, mut request) = node.split();
+                    tokio::select! {
+                        _ = tokio::io::copy(&mut worker, &mut request) => {}
+                        _ = response.read_u8() => {}
+                    }
+                } else if number != 3 {
+                    let _ = tokio::io::copy_bidirectional(&mut worker, &mut node).await;
+                }
+            });
+        }
+    });
+    address
+}
+
 /// Runs the Ruby, PHP and shell workers from the manual. Skips any language that is not installed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn example_workers_in_manual_run_jobs() {
@@ -216,7 +243,7 @@ async fn example_workers_in_manual_run_jobs() {
         // Each language uses its own kind, because the previous worker's last poll may still be open and would take a
         // job.
         let program = program.replace("count-words", language).replace(result, oversized);
-        let address = cluster.addresses()[0].trim_start_matches("http://").to_owned();
+        let address = lossy_proxy(cluster.addresses()[0].trim_start_matches("http://").to_owned()).await;
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), program.replace("127.0.0.1:7001", &address)).unwrap();
         let worker = Command::new(language)
@@ -240,6 +267,7 @@ async fn example_workers_in_manual_run_jobs() {
             ends.push(ended.unwrap_or_else(|error| panic!("{language}: {error}")));
         }
         assert_eq!(&ends[0].result[..], b"4", "{language}: {:?}", ends[0]);
+        assert_eq!(ends[0].crashes, 0, "{language}");
         assert_eq!(ends[1].state, JobState::Dead, "{language}");
         let class = ends[2].failure.as_ref().map(|failure| &*failure.class);
         assert_eq!(class, Some("ReportInvalid"), "{language}");
