@@ -287,7 +287,8 @@ features! {
         Rechecks,
         /// Callers can broadcast messages and store data as records in the history.
         Records,
-        /// A child that a redriven parent starts again inherits the steps of the earlier child.
+        /// A child that a redriven parent starts again inherits the steps of the earlier child. A cancelled job starts a
+        /// child again even if the child was cancelled first.
         RedriveKeepsChildSteps,
         /// A restore ends the visibility timeout of each received SQS message, so that the receive counts.
         RestoreCountsReceives,

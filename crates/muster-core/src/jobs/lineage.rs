@@ -145,7 +145,7 @@ impl JobRow {
         }
         // A workflow retry can run a succeeded job again, which has not kept the results of its steps.
         if !self.steps.is_empty() && self.state != JobState::Succeeded {
-            extras.get_or_insert_default().steps.clone_from(&self.steps);
+            extras.get_or_insert_default().steps = self.steps_for_redrive(level);
         }
         if let Some(function) = self.function_for_redrive() {
             extras.get_or_insert_default().function = Some(function);

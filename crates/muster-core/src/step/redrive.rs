@@ -74,7 +74,7 @@ impl JobSpec {
 
     /// Gives a new child the steps of `former`, the child that its step had before the parent was redriven, unless they no
     /// longer apply. The caller has compared their arguments, and must then settle the children of those steps.
-    pub fn inherit_from_child(&mut self, former: &JobRow) {
+    pub fn inherit_from_child(&mut self, former: &JobRow, level: u32) {
         let has_undone_work = former.has_compensated() || former.has_enqueued_failure_hook();
         if !former.state.is_redrivable() || former.spec.kind != self.kind || has_undone_work {
             return;
@@ -86,7 +86,7 @@ impl JobSpec {
             self.schema_version = former.spec.schema_version;
         }
         let extras = self.extras.get_or_insert_default();
-        extras.steps.clone_from(&former.steps);
+        extras.steps = former.steps_for_redrive(level);
         extras.function = former.function_for_redrive();
     }
 
@@ -189,6 +189,25 @@ impl JobSpec {
 }
 
 impl JobRow {
+    /// Returns the steps with which a redrive of this job starts at the feature level `level`. If a job and its child
+    /// were both cancelled, the child starts again whichever was first, unless the job has recorded a step since.
+    pub(crate) fn steps_for_redrive(&self, level: u32) -> Vec<Step> {
+        let mut steps = self.steps.clone();
+        if self.state == JobState::Cancelled && Feature::RedriveKeepsChildSteps.is_active_at(level) {
+            let last_opened = steps.iter().map(|step| step.opened).max().unwrap_or(0);
+            for step in steps.iter_mut().filter(|step| step.position > last_opened) {
+                step.is_fatal |= matches!(
+                    step.source,
+                    StepSource::Child {
+                        state: Some(JobState::Cancelled),
+                        ..
+                    }
+                );
+            }
+        }
+        steps
+    }
+
     /// Returns the state of the durable function with which a redrive of this job starts.
     pub(crate) fn function_for_redrive(&self) -> Option<Box<FunctionState>> {
         let function = self.function.as_ref()?.for_redrive();

@@ -183,7 +183,7 @@ fn restarted_child_inherits_the_steps_of_the_child_that_was_cancelled_with_its_p
     assert_eq!(bed.core.steps_for_worker(JobId(11), &[named("pay")], 0, true), []);
 
     let mut new = job(12);
-    new.inherit_from_child(&child);
+    new.inherit_from_child(&child, LEVEL_MAX);
     bed.start(11, "pay", new, false);
 
     assert_eq!(bed.step(11, &named("pay")).child(), Some(JobId(12)));
@@ -217,7 +217,7 @@ fn child_that_compensated_or_has_another_kind_starts_without_steps() {
             kind: kind.into(),
             ..job(12)
         };
-        new.inherit_from_child(&bed.ended(2));
+        new.inherit_from_child(&bed.ended(2), LEVEL_MAX);
         new.inherited_memory() > 0
     };
     assert_eq!(
@@ -240,4 +240,52 @@ fn redrive_retries_one_failed_step_and_keeps_the_later_steps() {
         spec.retry_step("pay").unwrap();
     });
     assert_eq!(bed.step_names(11), ["notify"]);
+}
+
+/// Cancels the jobs of a chain of calls from 1 to 3 in this order, and runs `between` after the first cancellation.
+/// Returns whether job 1's redrive and the child that it starts again inherit a failure.
+fn inherited_failures(level: u32, order: [u128; 3], between: fn(&mut Harness)) -> [bool; 2] {
+    let mut bed = running_at(level, job(1));
+    bed.call(1, "pay", job(2));
+    bed.call(2, "charge", job(3));
+    let mut rows = std::collections::BTreeMap::new();
+    let mut collect = |bed: &Harness| {
+        for event in &bed.events {
+            if let Event::JobEnded(row) = event {
+                rows.insert(row.spec.id, JobRow::clone(row));
+            }
+        }
+    };
+    for id in order {
+        if bed.state(id).is_some() {
+            bed.cancel(id);
+            collect(&bed);
+        }
+        if bed.state(id) == Some(JobState::Running) {
+            bed.end(id, AttemptOutcome::Cancelled);
+            collect(&bed);
+        }
+        if id == order[0] {
+            between(&mut bed);
+        }
+    }
+    let mut child = job(12);
+    child.inherit_from_child(&rows[&JobId(2)], level);
+    [rows[&JobId(1)].redriven(JobId(11), 1, u64::MAX, level), child].map(|mut spec| {
+        for id in spec.unsettled_children() {
+            spec.settle_child(id, rows.get(&id), level);
+        }
+        let mut steps = spec.extras.iter().flat_map(|extras| &extras.steps);
+        steps.any(|step| step.state == StepState::Failed)
+    })
+}
+
+#[test]
+fn cancelled_children_start_again_in_every_order_of_cancellation() {
+    for order in [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]] {
+        assert_eq!(inherited_failures(LEVEL_MAX, order, |_| {}), [false; 2], "{order:?}");
+    }
+    assert_eq!(inherited_failures(FOURTH_RELEASE, [3, 2, 1], |_| {}), [true; 2]);
+    let compensate = |bed: &mut Harness| drop(bed.keep(2, "refund", ""));
+    assert_eq!(inherited_failures(LEVEL_MAX, [3, 2, 1], compensate), [false, true]);
 }

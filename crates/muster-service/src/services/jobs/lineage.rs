@@ -145,7 +145,7 @@ impl Api {
             .await?
             .and_then(|latest| latest.row)
         {
-            child.inherit_from_child(&row);
+            child.inherit_from_child(&row, self.raft().read(Core::level));
         }
         self.settle_children(tenant, child, deadline).await
     }
