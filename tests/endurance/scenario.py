@@ -84,14 +84,15 @@ class Scenario:
             self.fleet.start(name, self.release, build)
 
     def upgrade(self) -> None:
-        self.cluster.binary, start = self.new.binary, time.time()
+        self.cluster.binary = self.new.binary
         for node in self.cluster.ids:
             log(f"upgrading node {node}")
+            start = time.time()
             self.cluster.stop(node)
             self.cluster.start(node)
+            # With release 0.4, stopping a node restarts the jobs of its workers.
+            self.fleet.interruptions.append(Interruption(start, time.time()))
             self.run(0.01)
-        # With release 0.4, stopping a node restarts the jobs of its workers.
-        self.fleet.interruptions.append(Interruption(start, time.time()))
         self.cluster.cli("cluster", "upgrade")
         self.cluster.cli("limit", "set", "key", "payments", "--concurrency", CONCURRENT_CHARGES, "--shared", *CUSTOMERS)
         self.limited_since = time.time()

@@ -195,39 +195,35 @@ pub struct SkippedJobs {
     pub message: String,
 }
 
+/// Further options of a bulk redrive, for [`Client::start_redrive_with`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RedriveOptions {
+    /// Also redrives the jobs with steps whose `on_failure` job has been enqueued. See
+    /// [`Client::redrive_keeping_steps`].
+    pub keep_steps: bool,
+    /// Skips the jobs that a newer job with the same unique key replaces, and the hooks of jobs that are redriven.
+    /// Requires a cluster of release 0.5 or later.
+    pub skip_superseded: bool,
+    /// Redrives the jobs of all tenants that match this pattern: a name, or a prefix followed by `*`. The rate and the
+    /// limit apply to all of them together. Requires a cluster of release 0.5 or later.
+    pub tenants: Option<String>,
+}
+
 impl Client {
     /// Starts a bulk redrive and returns its ID. The redrive runs in the cluster and continues if this client
     /// disconnects.
     pub async fn start_redrive(&self, redrive: &NewRedrive) -> Result<String> {
-        self.send_bulk_redrive(redrive, false, None).await
+        self.start_redrive_with(redrive, &RedriveOptions::default()).await
     }
 
-    /// Like [`Self::start_redrive`], but also redrives the jobs with steps whose `on_failure` job has been enqueued. See
-    /// [`Self::redrive_keeping_steps`].
-    pub async fn start_redrive_keeping_steps(&self, redrive: &NewRedrive) -> Result<String> {
-        self.send_bulk_redrive(redrive, true, None).await
-    }
-
-    /// Like [`Self::start_redrive`], but for all tenants that match a pattern: a name, or a prefix followed by `*`. The
-    /// rate and the limit apply to all of them together. For `keep_steps`, see [`Self::start_redrive_keeping_steps`].
-    /// Requires a cluster of release 0.5 or later.
-    pub async fn start_redrive_by_pattern(
-        &self,
-        tenants: &str,
-        redrive: &NewRedrive,
-        keep_steps: bool,
-    ) -> Result<String> {
-        self.require_level_6("tenant patterns").await?;
-        self.send_bulk_redrive(redrive, keep_steps, Some(tenants.to_owned()))
-            .await
-    }
-
-    async fn send_bulk_redrive(
-        &self,
-        redrive: &NewRedrive,
-        keep_steps: bool,
-        tenants: Option<String>,
-    ) -> Result<String> {
+    /// Like [`Self::start_redrive`], with further options.
+    pub async fn start_redrive_with(&self, redrive: &NewRedrive, options: &RedriveOptions) -> Result<String> {
+        if options.tenants.is_some() {
+            self.require_level_6("tenant patterns").await?;
+        } else if options.skip_superseded {
+            self.require_level_6("skip_superseded").await?;
+        }
         let payload = redrive.payload.clone().map(|(data, content_type)| v1::Payload {
             data,
             content_type,
@@ -251,8 +247,9 @@ impl Client {
             limit: redrive.limit,
             payload: job.payload,
             merge_json: text("merge_json", redrive.merge_json.clone())?,
-            keep_steps,
-            tenants,
+            keep_steps: options.keep_steps,
+            tenants: options.tenants.clone(),
+            skip_superseded: options.skip_superseded,
         };
         let response = self.change(rpc!(DeadJobServiceClient::start_redrive), message).await?;
         Ok(response.id)

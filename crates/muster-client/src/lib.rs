@@ -135,7 +135,7 @@ pub use cluster::{
     ClusterDetails, ClusterStatus, JobsMemory, JoinToken, JoinTokenInfo, MemberInfo, MembershipChange, NewNode,
     StorageInfo,
 };
-pub use dead::{DeadGroup, DeadGroups, NewRedrive, RedriveInfo, SkippedJobs};
+pub use dead::{DeadGroup, DeadGroups, NewRedrive, RedriveInfo, RedriveOptions, SkippedJobs};
 pub use error::{Error, Reason, Result};
 pub use events::{Event, Published, ReceivedEvent, WaitFor};
 pub use history::{HistoryChange, HistoryInfo, JobSearch, Retention};

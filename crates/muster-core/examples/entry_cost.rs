@@ -387,6 +387,7 @@ fn redrive(log: &mut Log, n: u64) {
         include_older: false,
         keep_steps: false,
         tenants: None,
+        skip_superseded: false,
     };
     log.one(DeadCommand::Redrive(redrive.into()));
 }

@@ -6767,6 +6767,8 @@ pub struct StartRedriveRequest {
     pub keep_steps: bool,
     #[prost(string, optional, tag = "7")]
     pub tenants: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "8")]
+    pub skip_superseded: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartRedriveResponse {

@@ -1,7 +1,9 @@
 //! Tests the limits, keys and incident commands that span tenants.
 
 use futures::future::join_all;
-use muster_client::{Client, Enqueue, FetchJobs, FetchedJob, JobError, NewTenant, OrderingPolicy, RawJob};
+use muster_client::{
+    Client, Enqueue, FetchJobs, FetchedJob, JobError, JobState, NewRedrive, NewTenant, OrderingPolicy, RawJob,
+};
 use muster_tests::{CommandOutput, eventually, muster};
 
 use super::*;
@@ -194,6 +196,63 @@ async fn undo_waits_for_stopping_jobs_and_skips_superseded_jobs() {
         .run(&format!("{undo} --ended-before 2031-01-01T00:00:00Z"))
         .await;
     assert_eq!([&result["redriven"], &result["not_redriven"]], [1, 1], "{result}");
+
+    // Without `skip_superseded`, a redrive by time does not skip the superseded job.
+    service.run("job cancel --kind mail --tenant customer-0").await;
+    let client = service.client("customer-0");
+    let mut redrive = NewRedrive::default();
+    redrive.jobs.states = vec![JobState::Cancelled];
+    redrive.jobs.ended_from = Some(UNIX_EPOCH + MINUTE);
+    let id = client.start_redrive(&redrive).await.unwrap();
+    let done = eventually("the redrive finishes", TIMEOUT, async || {
+        let redrives = client.redrives().await.unwrap();
+        redrives.into_iter().find(|it| it.id == id && it.ended_at.is_some())
+    })
+    .await;
+    assert!(
+        done.revived + done.not_revived == 3 && done.skipped().iter().all(|it| it.reason != "JOB_SUPERSEDED"),
+        "{done:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repeated_cancellations_and_undos_run_neither_hooks_nor_older_payloads() {
+    let service = Service::start(0).await;
+    let enqueue = async |options| service.run(&format!("job enqueue mail --tenant other {options}")).await;
+    enqueue("--unique page --on-conflict debounce --payload 1").await;
+    let running = service.fetch().await.remove(0);
+    enqueue("--unique page --on-conflict debounce --payload 2").await;
+    enqueue("--unique index --payload 5").await;
+    enqueue("--on-failure mail --payload 3 --on-failure-payload 4").await;
+    let cancel = "job cancel --kind mail --tenant other";
+    service.run(cancel).await;
+    report(&service.client("other"), &running, JobError::retry("stopped")).await;
+    // This cancels the hook.
+    service.run(cancel).await;
+
+    // This job finishes before the undo starts.
+    enqueue("--unique index --payload 6").await;
+    let newer = service.fetch().await.remove(0);
+    let succeed = async |job: &FetchedJob| {
+        let report = format!(
+            "worker report {} --fence {} --result 0 --tenant other",
+            job.id, job.fence
+        );
+        service.run(&report).await;
+    };
+    succeed(&newer).await;
+    advance(&service.server, MINUTE).await;
+
+    let undo = "job redrive --state cancelled --ended-after 2020-01-01T00:00:00Z --tenant other";
+    service.run(undo).await;
+    let mut payloads = Vec::new();
+    for job in service.fetch().await {
+        succeed(&job).await;
+        payloads.push(job.payload);
+    }
+    payloads.sort();
+    assert_eq!(payloads, ["2", "3"]);
+    assert_eq!(service.run(undo).await["redriven"], 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

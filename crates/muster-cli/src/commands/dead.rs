@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
-use muster_client::{Client, DeadGroup, JobSearch, NewRedrive, RateLimit, RedriveInfo};
+use muster_client::{Client, DeadGroup, JobSearch, NewRedrive, RateLimit, RedriveInfo, RedriveOptions};
 use serde_json::{Value, json};
 
 use crate::commands::jobs;
@@ -182,7 +182,10 @@ async fn redrive(run: &Run, args: Redrive) -> Result<(), Failure> {
         payload: payload.map(|payload| (payload.payload, payload.content_type)),
         merge_json: args.merge,
     };
-    let started = start(run, &redrive, args.keep_steps, args.tenants.get()).await;
+    let mut options = RedriveOptions::default();
+    options.keep_steps = args.keep_steps;
+    options.tenants = args.tenants.get().map(str::to_owned);
+    let started = run.client.start_redrive_with(&redrive, &options).await;
     let id = started.map_err(|error| {
         Failure::new("redrive the group", error)
             .if_unknown("check `muster dead redrives`; it is safe to retry the command")
@@ -210,20 +213,6 @@ pub(super) async fn count_jobs(run: &Run, jobs: &JobSearch, tenants: Option<&str
 pub(super) fn report_dry_run(run: &Run, count: across::Count) {
     let text = format!("up to {} would be redriven", count.text());
     run.output.text(count.dry_run_json("redriven"), &text);
-}
-
-/// Starts a bulk redrive and returns its id.
-pub(super) async fn start(
-    run: &Run,
-    redrive: &NewRedrive,
-    keep_steps: bool,
-    tenants: Option<&str>,
-) -> muster_client::Result<String> {
-    match tenants {
-        Some(tenants) => run.client.start_redrive_by_pattern(tenants, redrive, keep_steps).await,
-        None if keep_steps => run.client.start_redrive_keeping_steps(redrive).await,
-        None => run.client.start_redrive(redrive).await,
-    }
 }
 
 /// Describes the tenants that a redrive by pattern has not finished, if there are any.

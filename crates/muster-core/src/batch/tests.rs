@@ -397,6 +397,7 @@ fn retry_skips_cancelled_batches_and_cancel_stops_inner_retries() {
             include_older: false,
             keep_steps: false,
             tenants: None,
+            skip_superseded: false,
         };
         bed.one(DeadCommand::Redrive(Box::new(retry)).into());
         let redrive = Command::Redrive {

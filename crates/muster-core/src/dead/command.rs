@@ -54,6 +54,8 @@ pub struct Redrive {
     /// For a redrive by tenant pattern, the tenants that have matching jobs. Requires
     /// [`crate::Feature::TenantPatterns`].
     pub tenants: Option<Vec<TenantId>>,
+    /// Whether to skip the jobs that a newer job with their unique key replaces, and the hooks of redriven jobs.
+    pub skip_superseded: bool,
 }
 
 impl Redrive {

@@ -254,6 +254,7 @@ mod tests {
             include_older: false,
             keep_steps: false,
             tenants: None,
+            skip_superseded: false,
         };
         bed.one(DeadCommand::Redrive(Box::new(redrive)).into())
     }

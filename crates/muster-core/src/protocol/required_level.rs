@@ -55,6 +55,9 @@ impl Command {
             Self::Cancelling(_) => in_apply(Feature::CancelGrace),
             Self::Dead(command) => match &**command {
                 DeadCommand::Redrive(redrive) if redrive.tenants.is_some() => field(Feature::TenantPatterns, "tenants"),
+                DeadCommand::Redrive(redrive) if redrive.skip_superseded => {
+                    field(Feature::SupersededErrors, "skip_superseded")
+                }
                 DeadCommand::Redrive(redrive) if redrive.include_older => {
                     field(Feature::ReplayOlderJobs, "include_older")
                 }

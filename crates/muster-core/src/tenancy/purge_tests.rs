@@ -170,6 +170,7 @@ fn add_automation(bed: &mut Harness) {
         include_older: false,
         keep_steps: false,
         tenants: None,
+        skip_superseded: false,
     };
     accept(bed, DeadCommand::Redrive(Box::new(redrive)));
 }

@@ -581,6 +581,7 @@ impl Resolver {
                     include_older: false,
                     keep_steps: false,
                     tenants: None,
+                    skip_superseded: false,
                 };
                 self.request(DeadCommand::Redrive(Box::new(redrive)).into())
             }

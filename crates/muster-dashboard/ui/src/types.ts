@@ -922,6 +922,7 @@ export type StartRedriveRequest = {
   mergeJson?: string;
   keepSteps?: boolean;
   tenants?: string;
+  skipSuperseded?: boolean;
 };
 
 export type StartRedriveResponse = {

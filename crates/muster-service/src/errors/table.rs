@@ -211,6 +211,9 @@ errors! {
         SupersededByParent { job: JobId, by: JobId } =>
             ("job {by} also matches the filter, and its replay creates its child {job} again")
             facts(job = job, by = by);
+        SupersededHook { job: JobId, by: JobId } =>
+            ("job {job} is the hook of job {by}, which also matches the filter or has been redriven")
+            facts(job = job, by = by);
         SupersededEarlier { job: JobId } =>
             ("a newer job with its unique key cancelled job {job}; to run it anyway, redrive it by id")
             facts(job = job);

@@ -128,6 +128,7 @@ impl World<'_> {
             include_older: false,
             keep_steps: false,
             tenants: None,
+            skip_superseded: false,
         }))
         .into()
     }

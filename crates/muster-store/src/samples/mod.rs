@@ -369,6 +369,7 @@ fn redrive() -> Redrive {
         include_older: false,
         keep_steps: false,
         tenants: None,
+        skip_superseded: false,
     }
 }
 

@@ -35,6 +35,7 @@ fn redrive() -> Box<Redrive> {
         include_older: false,
         keep_steps: false,
         tenants: Some(vec![TenantId(3), TenantId(4)]),
+        skip_superseded: true,
     })
 }
 

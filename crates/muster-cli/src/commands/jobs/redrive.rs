@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
-use muster_client::{Client, JobId, JobSearch, JobState, ListJobs, NewRedrive};
+use muster_client::{Client, JobId, JobSearch, JobState, ListJobs, NewRedrive, RedriveOptions};
 use serde_json::json;
 
 use crate::commands::jobs::Dead;
@@ -57,7 +57,8 @@ async fn by_filter(run: &Run, which: Dead) -> Result<(), Failure> {
     if jobs.states.is_empty() {
         jobs.states = vec![JobState::Dead];
     }
-    if jobs.states.contains(&JobState::Cancelled) && jobs.ended_from.is_some() {
+    let is_undo = jobs.states.contains(&JobState::Cancelled) && jobs.ended_from.is_some();
+    if is_undo {
         if !which.dry_run {
             await_stopping_jobs(run, &jobs, tenants).await?;
         }
@@ -87,9 +88,11 @@ async fn by_filter(run: &Run, which: Dead) -> Result<(), Failure> {
         limit: which.limit.unwrap_or_default(),
         ..NewRedrive::default()
     };
-    let id = dead::start(run, &redrive, which.keep_steps, tenants)
-        .await
-        .map_err(failed)?;
+    let mut options = RedriveOptions::default();
+    options.keep_steps = which.keep_steps;
+    options.skip_superseded = is_undo;
+    options.tenants = tenants.map(str::to_owned);
+    let id = client.start_redrive_with(&redrive, &options).await.map_err(failed)?;
     if which.no_wait {
         let started = dead::find(run, &id).await?;
         run.output.text(dead::redrive_json(&started), &dead::summary(&started));

@@ -127,6 +127,7 @@ fn tenants_take_turns_in_a_redrive_and_a_purged_one_leaves_it() {
         include_older: false,
         keep_steps: false,
         tenants: Some(tenants.clone()),
+        skip_superseded: false,
     };
     bed.one(DeadCommand::Redrive(Box::new(redrive)).into());
     let row = |bed: &Harness| bed.core.redrives().next().unwrap().clone();

@@ -197,7 +197,8 @@ impl Api {
         // after that index.
         let searched = self.raft().read(|core| core.meta().applied);
         // This rule moves jobs to the second pass, where a leader that runs release 0.3 would not look for them.
-        let newest_only = what.replay && !what.include_older && self.has(Feature::ReplayIsolation);
+        let newest_only =
+            what.skip_superseded || (what.replay && !what.include_older && self.has(Feature::ReplayIsolation));
         let (store, redrive, mut taken) = (self.history().clone(), row.clone(), std::mem::take(sorting));
         let dir = self.raft().store().path().to_owned();
         let read = blocking(move || {
@@ -293,9 +294,8 @@ impl Api {
             if spec.is_ok() && job.may_have_undone_steps() && !(row.what.replay || row.what.keep_steps) {
                 spec = Err(Error::FailureHandled(job.spec.id));
             }
-            // A redrive by time undoes the cancellations of an operator, not those of newer jobs.
-            let is_undo = !row.what.replay && row.what.jobs.ended_from != 0 && job.state == JobState::Cancelled;
-            if is_undo && job.error.as_ref().is_some_and(|error| &*error.class == SUPERSEDED) {
+            let was_superseded = job.error.as_ref().is_some_and(|error| &*error.class == SUPERSEDED);
+            if row.what.skip_superseded && job.state == JobState::Cancelled && was_superseded {
                 spec = Err(Error::SupersededEarlier { job: job.spec.id });
             }
             bytes += spec.as_ref().map_or(0, cost);

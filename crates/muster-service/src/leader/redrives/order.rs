@@ -4,8 +4,8 @@
 //! pass visits the jobs with an ordering key in the order of their original enqueue, so that a redrive, even a partial one, keeps each key's
 //! order. The leader sorts those jobs with one scan of the history; a new leader sorts them again and continues from [`RedriveRow::seen`].
 //!
-//! A replay also visits the jobs with a unique key in the second pass, so that it compares a bounded set of keys at a
-//! time.
+//! A replay or a redrive with `skip_superseded` also visits the jobs with a unique key in the second pass, so that it
+//! compares a bounded set of keys at a time.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,7 +17,7 @@ use muster_store::{HistoryCursor, StateStore};
 
 use super::recent::Recent;
 use super::sorter::Sorter;
-use super::superseded::{Key, Newest, Recency, key_of, other_run, recency_of};
+use super::superseded::{Key, Newest, Recency, key_of, other_run, recency_of, with_redriven};
 use crate::errors::Error;
 use crate::services::jobs::list::HISTORY_BUDGET;
 
@@ -93,7 +93,8 @@ impl Sorting {
         }
         let failed = |error: io::Error| Error::Internal(format!("sorting the jobs of a bulk redrive: {error}"));
         if !self.is_scanned {
-            let (found, next) = store.history_list(row.tenant, &filter, self.cursor, READ_MIN, HISTORY_BUDGET)?;
+            let compared = with_redriven(&filter, &row.what);
+            let (found, next) = store.history_list(row.tenant, &compared, self.cursor, READ_MIN, HISTORY_BUDGET)?;
             for job in found.iter().filter(|job| is_sorted(job, newest_only)) {
                 let unique = key_of(job).filter(|_| newest_only).map(|key| (key, recency_of(job)));
                 self.insert(dir, job.first_sequence(), job.spec.id, unique)
@@ -124,7 +125,7 @@ impl Sorting {
                 };
                 let superseded = match latest {
                     Some(by) => Some(Error::SupersededByRun { job: *id, by }),
-                    None => other_run(store, &filter, &job, row.what.replay)?.or_else(|| self.newest.newer_than(&job)),
+                    None => other_run(store, &filter, &job, &row.what)?.or_else(|| self.newest.newer_than(&job)),
                 };
                 latest = latest.or(Some(*id));
                 jobs.push(Candidate {
@@ -211,7 +212,7 @@ fn unordered(store: &StateStore, row: &RedriveRow, most: usize, newest_only: boo
     for job in found {
         jobs.push(Candidate {
             position: position(job.changed_index, job.sequence),
-            superseded: other_run(store, &filter, &job, row.what.replay)?,
+            superseded: other_run(store, &filter, &job, &row.what)?,
             job,
         });
     }

@@ -69,8 +69,11 @@ impl Recent {
 }
 
 /// Returns whether the job finished before the replay started and, if the replay is limited to the jobs of an earlier
-/// count, before that count.
+/// count, before that count. For the undo of a cancellation, every job since the cancellation is recent.
 fn precedes_replay(job: &JobRow, replay: &RedriveRow) -> bool {
+    if replay.what.skip_superseded && replay.what.jobs.ended_from != 0 {
+        return job.ended_at < replay.what.jobs.ended_from;
+    }
     match replay.what.jobs.as_of {
         0 => job.ended_at < replay.begun_at,
         as_of => job.changed_index <= as_of && job.ended_at <= replay.begun_at,

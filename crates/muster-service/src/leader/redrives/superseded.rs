@@ -1,12 +1,13 @@
 //! Finds the jobs that a bulk replay skips because of a more recent job: a later run of the same job, or a
-//! newer job with the same unique key. It also skips a child whose parent it replays.
+//! newer job with the same unique key. It also skips a child whose parent it replays. A redrive with
+//! `skip_superseded` compares unique keys in the same way, and skips a hook whose job it redrives.
 //!
 //! The result depends only on the history and the replay's stored row, so a new leader reaches the same result.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use muster_core::{JobFilter, JobId, JobRow, JobState};
+use muster_core::{JobFilter, JobId, JobRow, JobState, Origin, Redrive};
 use muster_store::StateStore;
 
 use crate::errors::Error;
@@ -63,19 +64,40 @@ impl Newest {
     }
 }
 
-/// Returns the reason to skip `job` if `filter` also matches a later run of it or, in a replay, a run of its parent.
-/// Blocks on the disk.
+/// Returns the filter for the jobs that can supersede others. A job still does so after it has been redriven, so that
+/// a repeated redrive skips the same jobs.
+pub(super) fn with_redriven(filter: &JobFilter, redrive: &Redrive) -> JobFilter {
+    JobFilter {
+        unrevived: filter.unrevived && !redrive.skip_superseded,
+        ..filter.clone()
+    }
+}
+
+/// Returns the reason to skip `job` if `filter` also matches a later run of it, the job whose hook it is or, in a
+/// replay, a run of its parent. Blocks on the disk.
 pub(super) fn other_run(
     store: &StateStore,
     filter: &JobFilter,
     job: &JobRow,
-    is_replay: bool,
+    redrive: &Redrive,
 ) -> muster_store::Result<Option<Error>> {
     let id = job.spec.id;
     if let Some(by) = later_run(store, filter, job)? {
         return Ok(Some(Error::SupersededByRun { job: id, by }));
     }
-    let parent = job.spec.parent().filter(|_| is_replay).map(|id| store.history_job(id));
+    if redrive.skip_superseded
+        && job.spec.origin == Origin::Cancel
+        && let Some(by) = job.spec.parent()
+        && let Some(failed) = store.history_job(by)?
+        && (failed.redriven_as.is_some() || (filter.fits_ended(&failed) && runs_again(&failed, redrive)))
+    {
+        return Ok(Some(Error::SupersededHook { job: id, by }));
+    }
+    let parent = job
+        .spec
+        .parent()
+        .filter(|_| redrive.replay)
+        .map(|id| store.history_job(id));
     // An `on_cancel` job has a parent too, and so has a job that was added to a batch. A replay enqueues neither.
     let is_child = |parent: &Arc<JobRow>| {
         (parent.state == JobState::Succeeded && job.spec.batch().is_none()) || job.spec.parent_step().is_some()
@@ -89,6 +111,12 @@ pub(super) fn other_run(
         later_run(store, filter, &parent)?
     };
     Ok(by.map(|by| Error::SupersededByParent { job: id, by }))
+}
+
+/// Returns false if the redrive skips a matching job whose hook has been enqueued, so that the hook must still run.
+fn runs_again(job: &JobRow, redrive: &Redrive) -> bool {
+    let is_independent = job.spec.owning_parent().is_none() && job.spec.member().is_none();
+    is_independent && (redrive.keep_steps || !job.may_have_undone_steps())
 }
 
 /// Follows the redrives of `job`, and returns the first that matches `filter`.

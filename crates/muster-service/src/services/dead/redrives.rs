@@ -81,6 +81,7 @@ impl Api {
             include_older: false,
             keep_steps: request.keep_steps,
             tenants: None,
+            skip_superseded: request.skip_superseded,
         };
         self.propose_redrive(caller, redrive, request.tenants).await?;
         Ok(v1::StartRedriveResponse { id: name(id) })

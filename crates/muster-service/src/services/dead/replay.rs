@@ -47,6 +47,7 @@ impl Api {
             include_older: request.include_older,
             keep_steps: false,
             tenants: None,
+            skip_superseded: false,
         };
         self.propose_redrive(caller, replay, request.tenants).await?;
         Ok(v1::StartReplayResponse { id: name(id) })

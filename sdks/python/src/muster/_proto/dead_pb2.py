@@ -29,7 +29,7 @@ from muster._proto import limits_pb2 as muster_dot_v1_dot_limits__pb2
 from muster._proto import rights_pb2 as muster_dot_v1_dot_rights__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14muster/v1/dead.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17muster/v1/history.proto\x1a\x14muster/v1/jobs.proto\x1a\x16muster/v1/limits.proto\x1a\x16muster/v1/rights.proto\"\xc8\x02\n\tDeadGroup\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04jobs\x18\x02 \x01(\x04\x12,\n\x08\x66irst_at\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12+\n\x07last_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04kind\x18\x05 \x01(\t\x12\"\n\x05\x65rror\x18\x06 \x01(\x0b\x32\x13.muster.v1.JobError\x12\x13\n\x0blast_job_id\x18\x07 \x01(\t\x12\x16\n\x0e\x63ommon_message\x18\x08 \x01(\t\x12\x10\n\x08\x63hildren\x18\t \x01(\x08\x12&\n\x07tenants\x18\n \x03(\x0b\x32\x15.muster.v1.TenantJobs\x12\x14\n\x0ctenant_count\x18\x0b \x01(\x04\x12\x17\n\x0flast_job_tenant\x18\x0c \x01(\t\"*\n\nTenantJobs\x12\x0e\n\x06tenant\x18\x01 \x01(\t\x12\x0c\n\x04jobs\x18\x02 \x01(\x04\"f\n\x15ListDeadGroupsRequest\x12+\n\x0b\x63onsistency\x18\x01 \x01(\x0e\x32\x16.muster.v1.Consistency\x12\x14\n\x07tenants\x18\x02 \x01(\tH\x00\x88\x01\x01\x42\n\n\x08_tenants\"\xa3\x01\n\x16ListDeadGroupsResponse\x12$\n\x06groups\x18\x01 \x03(\x0b\x32\x14.muster.v1.DeadGroup\x12\x13\n\x0bmore_groups\x18\x02 \x01(\x04\x12\x11\n\tmore_jobs\x18\x03 \x01(\x04\x12\x12\n\nincomplete\x18\x04 \x01(\x08\x12\'\n\tfreshness\x18\x05 \x01(\x0b\x32\x14.muster.v1.Freshness\"\xdb\x01\n\x13StartRedriveRequest\x12\"\n\x04jobs\x18\x01 \x01(\x0b\x32\x14.muster.v1.EndedJobs\x12\"\n\x04rate\x18\x02 \x01(\x0b\x32\x14.muster.v1.RateLimit\x12\r\n\x05limit\x18\x03 \x01(\x04\x12#\n\x07payload\x18\x04 \x01(\x0b\x32\x12.muster.v1.Payload\x12\x12\n\nmerge_json\x18\x05 \x01(\t\x12\x12\n\nkeep_steps\x18\x06 \x01(\x08\x12\x14\n\x07tenants\x18\x07 \x01(\tH\x00\x88\x01\x01\x42\n\n\x08_tenants\"\"\n\x14StartRedriveResponse\x12\n\n\x02id\x18\x01 \x01(\t\"\x93\x03\n\x07Redrive\x12\n\n\x02id\x18\x01 \x01(\t\x12\"\n\x04jobs\x18\x02 \x01(\x0b\x32\x14.muster.v1.EndedJobs\x12\"\n\x04rate\x18\x03 \x01(\x0b\x32\x14.muster.v1.RateLimit\x12\r\n\x05limit\x18\x04 \x01(\x04\x12\x0f\n\x07revived\x18\x05 \x01(\x04\x12\x13\n\x0bnot_revived\x18\x06 \x01(\x04\x12\r\n\x05waits\x18\x07 \x01(\t\x12,\n\x08\x62\x65gun_at\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\x08\x65nded_at\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07stopped\x18\n \x01(\x08\x12\'\n\x07skipped\x18\x0b \x03(\x0b\x32\x16.muster.v1.SkippedJobs\x12\x0e\n\x06replay\x18\x0c \x01(\x08\x12\x0f\n\x07tenants\x18\r \x01(\t\x12\x19\n\x11remaining_tenants\x18\x0e \x03(\t\x12\x1e\n\x16remaining_tenant_count\x18\x0f \x01(\x04\"L\n\x0bSkippedJobs\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0c\n\x04jobs\x18\x02 \x01(\x04\x12\x0e\n\x06job_id\x18\x03 \x01(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\"\x15\n\x13ListRedrivesRequest\"<\n\x14ListRedrivesResponse\x12$\n\x08redrives\x18\x01 \x03(\x0b\x32\x12.muster.v1.Redrive\" \n\x12StopRedriveRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\x15\n\x13StopRedriveResponse2\xef\x02\n\x0e\x44\x65\x61\x64JobService\x12[\n\x0eListDeadGroups\x12 .muster.v1.ListDeadGroupsRequest\x1a!.muster.v1.ListDeadGroupsResponse\"\x04\xe8\x81&\x02\x12U\n\x0cStartRedrive\x12\x1e.muster.v1.StartRedriveRequest\x1a\x1f.muster.v1.StartRedriveResponse\"\x04\xe8\x81&\x06\x12U\n\x0cListRedrives\x12\x1e.muster.v1.ListRedrivesRequest\x1a\x1f.muster.v1.ListRedrivesResponse\"\x04\xe8\x81&\x02\x12R\n\x0bStopRedrive\x12\x1d.muster.v1.StopRedriveRequest\x1a\x1e.muster.v1.StopRedriveResponse\"\x04\xe8\x81&\x06\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14muster/v1/dead.proto\x12\tmuster.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17muster/v1/history.proto\x1a\x14muster/v1/jobs.proto\x1a\x16muster/v1/limits.proto\x1a\x16muster/v1/rights.proto\"\xc8\x02\n\tDeadGroup\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04jobs\x18\x02 \x01(\x04\x12,\n\x08\x66irst_at\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12+\n\x07last_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04kind\x18\x05 \x01(\t\x12\"\n\x05\x65rror\x18\x06 \x01(\x0b\x32\x13.muster.v1.JobError\x12\x13\n\x0blast_job_id\x18\x07 \x01(\t\x12\x16\n\x0e\x63ommon_message\x18\x08 \x01(\t\x12\x10\n\x08\x63hildren\x18\t \x01(\x08\x12&\n\x07tenants\x18\n \x03(\x0b\x32\x15.muster.v1.TenantJobs\x12\x14\n\x0ctenant_count\x18\x0b \x01(\x04\x12\x17\n\x0flast_job_tenant\x18\x0c \x01(\t\"*\n\nTenantJobs\x12\x0e\n\x06tenant\x18\x01 \x01(\t\x12\x0c\n\x04jobs\x18\x02 \x01(\x04\"f\n\x15ListDeadGroupsRequest\x12+\n\x0b\x63onsistency\x18\x01 \x01(\x0e\x32\x16.muster.v1.Consistency\x12\x14\n\x07tenants\x18\x02 \x01(\tH\x00\x88\x01\x01\x42\n\n\x08_tenants\"\xa3\x01\n\x16ListDeadGroupsResponse\x12$\n\x06groups\x18\x01 \x03(\x0b\x32\x14.muster.v1.DeadGroup\x12\x13\n\x0bmore_groups\x18\x02 \x01(\x04\x12\x11\n\tmore_jobs\x18\x03 \x01(\x04\x12\x12\n\nincomplete\x18\x04 \x01(\x08\x12\'\n\tfreshness\x18\x05 \x01(\x0b\x32\x14.muster.v1.Freshness\"\xf4\x01\n\x13StartRedriveRequest\x12\"\n\x04jobs\x18\x01 \x01(\x0b\x32\x14.muster.v1.EndedJobs\x12\"\n\x04rate\x18\x02 \x01(\x0b\x32\x14.muster.v1.RateLimit\x12\r\n\x05limit\x18\x03 \x01(\x04\x12#\n\x07payload\x18\x04 \x01(\x0b\x32\x12.muster.v1.Payload\x12\x12\n\nmerge_json\x18\x05 \x01(\t\x12\x12\n\nkeep_steps\x18\x06 \x01(\x08\x12\x14\n\x07tenants\x18\x07 \x01(\tH\x00\x88\x01\x01\x12\x17\n\x0fskip_superseded\x18\x08 \x01(\x08\x42\n\n\x08_tenants\"\"\n\x14StartRedriveResponse\x12\n\n\x02id\x18\x01 \x01(\t\"\x93\x03\n\x07Redrive\x12\n\n\x02id\x18\x01 \x01(\t\x12\"\n\x04jobs\x18\x02 \x01(\x0b\x32\x14.muster.v1.EndedJobs\x12\"\n\x04rate\x18\x03 \x01(\x0b\x32\x14.muster.v1.RateLimit\x12\r\n\x05limit\x18\x04 \x01(\x04\x12\x0f\n\x07revived\x18\x05 \x01(\x04\x12\x13\n\x0bnot_revived\x18\x06 \x01(\x04\x12\r\n\x05waits\x18\x07 \x01(\t\x12,\n\x08\x62\x65gun_at\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\x08\x65nded_at\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07stopped\x18\n \x01(\x08\x12\'\n\x07skipped\x18\x0b \x03(\x0b\x32\x16.muster.v1.SkippedJobs\x12\x0e\n\x06replay\x18\x0c \x01(\x08\x12\x0f\n\x07tenants\x18\r \x01(\t\x12\x19\n\x11remaining_tenants\x18\x0e \x03(\t\x12\x1e\n\x16remaining_tenant_count\x18\x0f \x01(\x04\"L\n\x0bSkippedJobs\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0c\n\x04jobs\x18\x02 \x01(\x04\x12\x0e\n\x06job_id\x18\x03 \x01(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\"\x15\n\x13ListRedrivesRequest\"<\n\x14ListRedrivesResponse\x12$\n\x08redrives\x18\x01 \x03(\x0b\x32\x12.muster.v1.Redrive\" \n\x12StopRedriveRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\x15\n\x13StopRedriveResponse2\xef\x02\n\x0e\x44\x65\x61\x64JobService\x12[\n\x0eListDeadGroups\x12 .muster.v1.ListDeadGroupsRequest\x1a!.muster.v1.ListDeadGroupsResponse\"\x04\xe8\x81&\x02\x12U\n\x0cStartRedrive\x12\x1e.muster.v1.StartRedriveRequest\x1a\x1f.muster.v1.StartRedriveResponse\"\x04\xe8\x81&\x06\x12U\n\x0cListRedrives\x12\x1e.muster.v1.ListRedrivesRequest\x1a\x1f.muster.v1.ListRedrivesResponse\"\x04\xe8\x81&\x02\x12R\n\x0bStopRedrive\x12\x1d.muster.v1.StopRedriveRequest\x1a\x1e.muster.v1.StopRedriveResponse\"\x04\xe8\x81&\x06\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -53,21 +53,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTDEADGROUPSRESPONSE']._serialized_start=643
   _globals['_LISTDEADGROUPSRESPONSE']._serialized_end=806
   _globals['_STARTREDRIVEREQUEST']._serialized_start=809
-  _globals['_STARTREDRIVEREQUEST']._serialized_end=1028
-  _globals['_STARTREDRIVERESPONSE']._serialized_start=1030
-  _globals['_STARTREDRIVERESPONSE']._serialized_end=1064
-  _globals['_REDRIVE']._serialized_start=1067
-  _globals['_REDRIVE']._serialized_end=1470
-  _globals['_SKIPPEDJOBS']._serialized_start=1472
-  _globals['_SKIPPEDJOBS']._serialized_end=1548
-  _globals['_LISTREDRIVESREQUEST']._serialized_start=1550
-  _globals['_LISTREDRIVESREQUEST']._serialized_end=1571
-  _globals['_LISTREDRIVESRESPONSE']._serialized_start=1573
-  _globals['_LISTREDRIVESRESPONSE']._serialized_end=1633
-  _globals['_STOPREDRIVEREQUEST']._serialized_start=1635
-  _globals['_STOPREDRIVEREQUEST']._serialized_end=1667
-  _globals['_STOPREDRIVERESPONSE']._serialized_start=1669
-  _globals['_STOPREDRIVERESPONSE']._serialized_end=1690
-  _globals['_DEADJOBSERVICE']._serialized_start=1693
-  _globals['_DEADJOBSERVICE']._serialized_end=2060
+  _globals['_STARTREDRIVEREQUEST']._serialized_end=1053
+  _globals['_STARTREDRIVERESPONSE']._serialized_start=1055
+  _globals['_STARTREDRIVERESPONSE']._serialized_end=1089
+  _globals['_REDRIVE']._serialized_start=1092
+  _globals['_REDRIVE']._serialized_end=1495
+  _globals['_SKIPPEDJOBS']._serialized_start=1497
+  _globals['_SKIPPEDJOBS']._serialized_end=1573
+  _globals['_LISTREDRIVESREQUEST']._serialized_start=1575
+  _globals['_LISTREDRIVESREQUEST']._serialized_end=1596
+  _globals['_LISTREDRIVESRESPONSE']._serialized_start=1598
+  _globals['_LISTREDRIVESRESPONSE']._serialized_end=1658
+  _globals['_STOPREDRIVEREQUEST']._serialized_start=1660
+  _globals['_STOPREDRIVEREQUEST']._serialized_end=1692
+  _globals['_STOPREDRIVERESPONSE']._serialized_start=1694
+  _globals['_STOPREDRIVERESPONSE']._serialized_end=1715
+  _globals['_DEADJOBSERVICE']._serialized_start=1718
+  _globals['_DEADJOBSERVICE']._serialized_end=2085
 # @@protoc_insertion_point(module_scope)

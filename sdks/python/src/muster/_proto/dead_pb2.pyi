@@ -69,7 +69,7 @@ class ListDeadGroupsResponse(_message.Message):
     def __init__(self, groups: _Optional[_Iterable[_Union[DeadGroup, _Mapping]]] = ..., more_groups: _Optional[int] = ..., more_jobs: _Optional[int] = ..., incomplete: bool = ..., freshness: _Optional[_Union[_jobs_pb2.Freshness, _Mapping]] = ...) -> None: ...
 
 class StartRedriveRequest(_message.Message):
-    __slots__ = ("jobs", "rate", "limit", "payload", "merge_json", "keep_steps", "tenants")
+    __slots__ = ("jobs", "rate", "limit", "payload", "merge_json", "keep_steps", "tenants", "skip_superseded")
     JOBS_FIELD_NUMBER: _ClassVar[int]
     RATE_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
@@ -77,6 +77,7 @@ class StartRedriveRequest(_message.Message):
     MERGE_JSON_FIELD_NUMBER: _ClassVar[int]
     KEEP_STEPS_FIELD_NUMBER: _ClassVar[int]
     TENANTS_FIELD_NUMBER: _ClassVar[int]
+    SKIP_SUPERSEDED_FIELD_NUMBER: _ClassVar[int]
     jobs: _history_pb2.EndedJobs
     rate: _limits_pb2.RateLimit
     limit: int
@@ -84,7 +85,8 @@ class StartRedriveRequest(_message.Message):
     merge_json: str
     keep_steps: bool
     tenants: str
-    def __init__(self, jobs: _Optional[_Union[_history_pb2.EndedJobs, _Mapping]] = ..., rate: _Optional[_Union[_limits_pb2.RateLimit, _Mapping]] = ..., limit: _Optional[int] = ..., payload: _Optional[_Union[_jobs_pb2.Payload, _Mapping]] = ..., merge_json: _Optional[str] = ..., keep_steps: bool = ..., tenants: _Optional[str] = ...) -> None: ...
+    skip_superseded: bool
+    def __init__(self, jobs: _Optional[_Union[_history_pb2.EndedJobs, _Mapping]] = ..., rate: _Optional[_Union[_limits_pb2.RateLimit, _Mapping]] = ..., limit: _Optional[int] = ..., payload: _Optional[_Union[_jobs_pb2.Payload, _Mapping]] = ..., merge_json: _Optional[str] = ..., keep_steps: bool = ..., tenants: _Optional[str] = ..., skip_superseded: bool = ...) -> None: ...
 
 class StartRedriveResponse(_message.Message):
     __slots__ = ("id",)
