@@ -256,6 +256,28 @@ async fn repeated_cancellations_and_undos_run_neither_hooks_nor_older_payloads()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn undo_leaves_a_detached_child_to_the_parent_that_starts_it_again() {
+    let service = Service::start(0).await;
+    service.run("job enqueue order").await;
+    let parent = &service.run("worker fetch order").await[0];
+    let (id, fence) = (&parent["id"], &parent["fence"]);
+    let step = json!({ "name": "pack", "child": { "job": { "kind": "pack" }, "detach": true } });
+    let open = json!({ "jobId": id, "fence": fence, "steps": [step] });
+    service.node.call("WorkerService/OpenSteps", open).await;
+    let report = json!({ "jobId": id, "fence": fence, "suspended": { "steps": [{ "name": "pack" }] } });
+    service
+        .node
+        .call("WorkerService/ReportAttempt", json!({ "report": report }))
+        .await;
+    service.run("job cancel --queue default").await;
+
+    let result = service
+        .run("job redrive --state cancelled --ended-after 2020-01-01T00:00:00Z")
+        .await;
+    assert_eq!([&result["redriven"], &result["not_redriven"]], [1, 1], "{result}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ordering_keys_are_released_in_bulk_and_an_alert_names_their_tenants() {
     let service = Service::start(3).await;
     let rule = json!({ "name": "dead", "deadJobs": 1, "tenants": "customer-*" });

@@ -214,6 +214,9 @@ errors! {
         SupersededHook { job: JobId, by: JobId } =>
             ("job {job} is the hook of job {by}, which also matches the filter or has been redriven")
             facts(job = job, by = by);
+        SupersededChild { job: JobId, by: JobId } =>
+            ("the redrive of job {by} starts its child {job} again")
+            facts(job = job, by = by);
         SupersededEarlier { job: JobId } =>
             ("a newer job with its unique key cancelled job {job}; to run it anyway, redrive it by id")
             facts(job = job);

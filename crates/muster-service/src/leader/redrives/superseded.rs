@@ -1,13 +1,13 @@
 //! Finds the jobs that a bulk replay skips because of a more recent job: a later run of the same job, or a
 //! newer job with the same unique key. It also skips a child whose parent it replays. A redrive with
-//! `skip_superseded` compares unique keys in the same way, and skips a hook whose job it redrives.
+//! `skip_superseded` compares unique keys in the same way, and skips the hooks and children that a redriven job replaces.
 //!
 //! The result depends only on the history and the replay's stored row, so a new leader reaches the same result.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use muster_core::{JobFilter, JobId, JobRow, JobState, Origin, Redrive};
+use muster_core::{JobFilter, JobId, JobRow, JobState, LEVEL_MAX, Origin, Redrive};
 use muster_store::StateStore;
 
 use crate::errors::Error;
@@ -73,8 +73,8 @@ pub(super) fn with_redriven(filter: &JobFilter, redrive: &Redrive) -> JobFilter 
     }
 }
 
-/// Returns the reason to skip `job` if `filter` also matches a later run of it, the job whose hook it is or, in a
-/// replay, a run of its parent. Blocks on the disk.
+/// Returns the reason to skip `job` if `filter` also matches a later run of it, or a parent that replaces it.
+/// Blocks on the disk.
 pub(super) fn other_run(
     store: &StateStore,
     filter: &JobFilter,
@@ -86,12 +86,18 @@ pub(super) fn other_run(
         return Ok(Some(Error::SupersededByRun { job: id, by }));
     }
     if redrive.skip_superseded
-        && job.spec.origin == Origin::Cancel
         && let Some(by) = job.spec.parent()
-        && let Some(failed) = store.history_job(by)?
-        && (failed.redriven_as.is_some() || (filter.fits_ended(&failed) && runs_again(&failed, redrive)))
+        && let Some(parent) = store.history_job(by)?
+        && (parent.redriven_as.is_some() || (filter.fits_ended(&parent) && runs_again(&parent, redrive)))
     {
-        return Ok(Some(Error::SupersededHook { job: id, by }));
+        if job.spec.origin == Origin::Cancel {
+            return Ok(Some(Error::SupersededHook { job: id, by }));
+        }
+        // A child that is not detached is never redriven in bulk.
+        let restarted = || parent.redriven(by, 0, 0, LEVEL_MAX).unsettled_children();
+        if job.spec.owning_parent().is_none() && restarted().contains(&id) {
+            return Ok(Some(Error::SupersededChild { job: id, by }));
+        }
     }
     let parent = job
         .spec
@@ -113,7 +119,7 @@ pub(super) fn other_run(
     Ok(by.map(|by| Error::SupersededByParent { job: id, by }))
 }
 
-/// Returns false if the redrive skips a matching job whose hook has been enqueued, so that the hook must still run.
+/// Returns false if the redrive skips a matching job, so that its hook and its detached children must still run.
 fn runs_again(job: &JobRow, redrive: &Redrive) -> bool {
     let is_independent = job.spec.owning_parent().is_none() && job.spec.member().is_none();
     is_independent && (redrive.keep_steps || !job.may_have_undone_steps())
