@@ -90,8 +90,8 @@ class Scenario:
             start = time.time()
             self.cluster.stop(node)
             self.cluster.start(node)
-            # With release 0.4, stopping a node restarts the jobs of its workers.
-            self.fleet.interruptions.append(Interruption(start, time.time()))
+            # With release 0.4, stopping a node restarts the jobs of its workers, whose handlers continue briefly.
+            self.fleet.interruptions.append(Interruption(start, time.time() + 1))
             self.run(0.01)
         self.cluster.cli("cluster", "upgrade")
         self.cluster.cli("limit", "set", "key", "payments", "--concurrency", CONCURRENT_CHARGES, "--shared", *CUSTOMERS)
