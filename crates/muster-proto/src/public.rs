@@ -11209,6 +11209,8 @@ pub struct LeasedJob {
     pub generation: u32,
     #[prost(message, optional, boxed, tag = "155")]
     pub failed_job: ::core::option::Option<::prost::alloc::boxed::Box<FailedJob>>,
+    #[prost(bool, tag = "156")]
+    pub holds_shared_limit: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FailedJob {

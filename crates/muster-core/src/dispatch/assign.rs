@@ -313,6 +313,7 @@ impl Core {
             precaution: job.precaution(),
             function: rare.and_then(|rare| rare.function.clone()),
             level: self.level(),
+            holds_shared_limit: self.has_shared_concurrency(job.lane),
         })
     }
 }

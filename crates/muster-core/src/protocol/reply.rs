@@ -648,4 +648,6 @@ pub struct Assignment {
     pub function: Option<Box<FunctionState>>,
     /// The cluster's feature level.
     pub level: u32,
+    /// Whether the job counts towards a shared concurrency limit.
+    pub holds_shared_limit: bool,
 }

@@ -2843,6 +2843,7 @@ export type LeasedJob = {
   rechecks?: number;
   generation?: number;
   failedJob?: FailedJob;
+  holdsSharedLimit?: boolean;
 };
 
 export type FailedJob = {

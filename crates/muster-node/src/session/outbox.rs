@@ -363,6 +363,7 @@ mod tests {
             precaution: None,
             function: None,
             level: muster_core::LEVEL_MAX,
+            holds_shared_limit: false,
         }
     }
 

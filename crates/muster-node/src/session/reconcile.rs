@@ -78,6 +78,7 @@ pub(crate) async fn reconcile(context: &Context) {
     for job in leased.values_mut().flatten() {
         job.checkpoint = read(consensus, |core| core.resident_checkpoint(job.spec.id)).unwrap_or_default();
         job.steps = read(consensus, |core| core.steps_of(job.spec.id)).unwrap_or_default();
+        job.holds_shared_limit = read(consensus, |core| core.holds_shared_limit(job.spec.id)).unwrap_or_default();
         if job.spec.member().is_some() {
             job.parents = read(consensus, |core| core.parents_of(&job.spec)).unwrap_or_default();
         }
@@ -124,5 +125,6 @@ fn assignment(row: &JobRow, node: muster_core::NodeId, level: u32) -> Option<Ass
         precaution: row.precaution(),
         function: row.function.clone(),
         level,
+        holds_shared_limit: false,
     })
 }

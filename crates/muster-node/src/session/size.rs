@@ -5,7 +5,7 @@ use muster_core::{Assignment, AttemptOutcome, AttemptReport, EventWait, JobError
 
 /// An upper bound on the encoded size of a job's ids, numbers and timestamps in a message to a worker, including the
 /// framing of all its fields.
-const FIXED: usize = 352;
+const FIXED: usize = 355;
 /// The encoding overhead, in bytes, of one repeated element in a message to a worker, such as a metadata pair or a
 /// limit key.
 const FRAMING: usize = 16;

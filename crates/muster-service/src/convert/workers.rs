@@ -143,6 +143,7 @@ pub(crate) fn leased(assignment: &muster_core::Assignment, now: Timestamp) -> v1
         timeline: steps::other_records(&assignment.steps, assignment.suspensions, time),
         failed_job: steps::failed_job(&assignment.steps, time).map(Box::new),
         feature_level: assignment.level,
+        holds_shared_limit: assignment.holds_shared_limit,
         linger: function.and_then(|function| some_millis(function.linger)),
         rechecks: function.map_or(0, |function| function.rechecks),
         generation: function.map_or(0, |function| function.generation),
@@ -270,6 +271,7 @@ mod tests {
                     ..Default::default()
                 })),
                 level: muster_core::LEVEL_MAX,
+                holds_shared_limit: true,
             };
             // In a frame, each job is preceded by its tag and length.
             let frame = v1::NodeFrame {

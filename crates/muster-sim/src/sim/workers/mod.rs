@@ -627,6 +627,7 @@ mod tests {
                 precaution: Some(Precaution::Confirm),
                 function: None,
                 level: muster_core::LEVEL_MAX,
+                holds_shared_limit: false,
             };
             let deadline = world.now + 50_000;
             world.receive(0, Box::new(suspect));

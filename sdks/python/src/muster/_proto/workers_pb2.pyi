@@ -302,7 +302,7 @@ class NodeFrame(_message.Message):
     def __init__(self, jobs: _Optional[_Iterable[_Union[LeasedJob, _Mapping]]] = ..., acks: _Optional[_Iterable[_Union[ReportAck, _Mapping]]] = ..., stops: _Optional[_Iterable[_Union[StopAttempt, _Mapping]]] = ..., go_elsewhere: bool = ..., drained: bool = ...) -> None: ...
 
 class LeasedJob(_message.Message):
-    __slots__ = ("id", "tenant", "queue", "kind", "schema_version", "payload", "metadata", "fence", "attempt", "deadline", "available_at", "max_attempts", "limit_keys", "ordering_key", "sequence", "slots", "time_left", "checkpoint", "checkpoint_json", "steps", "heartbeat_timeout", "parents", "batch", "event", "suspect", "isolation", "timeline", "feature_level", "linger", "rechecks", "generation", "failed_job")
+    __slots__ = ("id", "tenant", "queue", "kind", "schema_version", "payload", "metadata", "fence", "attempt", "deadline", "available_at", "max_attempts", "limit_keys", "ordering_key", "sequence", "slots", "time_left", "checkpoint", "checkpoint_json", "steps", "heartbeat_timeout", "parents", "batch", "event", "suspect", "isolation", "timeline", "feature_level", "linger", "rechecks", "generation", "failed_job", "holds_shared_limit")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -342,6 +342,7 @@ class LeasedJob(_message.Message):
     RECHECKS_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
     FAILED_JOB_FIELD_NUMBER: _ClassVar[int]
+    HOLDS_SHARED_LIMIT_FIELD_NUMBER: _ClassVar[int]
     id: str
     tenant: str
     queue: str
@@ -374,7 +375,8 @@ class LeasedJob(_message.Message):
     rechecks: int
     generation: int
     failed_job: FailedJob
-    def __init__(self, id: _Optional[str] = ..., tenant: _Optional[str] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., payload: _Optional[_Union[_jobs_pb2.Payload, _Mapping]] = ..., metadata: _Optional[_Mapping[str, str]] = ..., fence: _Optional[int] = ..., attempt: _Optional[int] = ..., deadline: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., available_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., max_attempts: _Optional[int] = ..., limit_keys: _Optional[_Iterable[str]] = ..., ordering_key: _Optional[str] = ..., sequence: _Optional[int] = ..., slots: _Optional[int] = ..., time_left: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., checkpoint: _Optional[bytes] = ..., checkpoint_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[_jobs_pb2.Step, _Mapping]]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., parents: _Optional[_Iterable[_Union[_workflows_pb2.ParentResult, _Mapping]]] = ..., batch: _Optional[str] = ..., event: _Optional[_Union[_jobs_pb2.ReceivedEvent, _Mapping]] = ..., suspect: bool = ..., isolation: _Optional[_Union[Isolation, str]] = ..., timeline: _Optional[_Iterable[_Union[_jobs_pb2.StepRecord, _Mapping]]] = ..., feature_level: _Optional[int] = ..., linger: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., rechecks: _Optional[int] = ..., generation: _Optional[int] = ..., failed_job: _Optional[_Union[FailedJob, _Mapping]] = ...) -> None: ...
+    holds_shared_limit: bool
+    def __init__(self, id: _Optional[str] = ..., tenant: _Optional[str] = ..., queue: _Optional[str] = ..., kind: _Optional[str] = ..., schema_version: _Optional[int] = ..., payload: _Optional[_Union[_jobs_pb2.Payload, _Mapping]] = ..., metadata: _Optional[_Mapping[str, str]] = ..., fence: _Optional[int] = ..., attempt: _Optional[int] = ..., deadline: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., available_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., max_attempts: _Optional[int] = ..., limit_keys: _Optional[_Iterable[str]] = ..., ordering_key: _Optional[str] = ..., sequence: _Optional[int] = ..., slots: _Optional[int] = ..., time_left: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., checkpoint: _Optional[bytes] = ..., checkpoint_json: _Optional[_Union[_struct_pb2.Value, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[_jobs_pb2.Step, _Mapping]]] = ..., heartbeat_timeout: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., parents: _Optional[_Iterable[_Union[_workflows_pb2.ParentResult, _Mapping]]] = ..., batch: _Optional[str] = ..., event: _Optional[_Union[_jobs_pb2.ReceivedEvent, _Mapping]] = ..., suspect: bool = ..., isolation: _Optional[_Union[Isolation, str]] = ..., timeline: _Optional[_Iterable[_Union[_jobs_pb2.StepRecord, _Mapping]]] = ..., feature_level: _Optional[int] = ..., linger: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., rechecks: _Optional[int] = ..., generation: _Optional[int] = ..., failed_job: _Optional[_Union[FailedJob, _Mapping]] = ..., holds_shared_limit: bool = ...) -> None: ...
 
 class FailedJob(_message.Message):
     __slots__ = ("id", "kind", "state", "error", "steps", "timeline")

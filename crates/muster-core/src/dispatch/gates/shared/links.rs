@@ -6,9 +6,21 @@ use crate::core::Core;
 use crate::dispatch::gates::gate::{GateKey, Limit, Scope};
 use crate::dispatch::lane::Lane;
 use crate::jobs::job::JobState;
+use crate::protocol::ids::JobId;
 use crate::tenants::limit::LimitLevel;
 
 impl Core {
+    /// Returns whether a running job counts towards a shared concurrency limit.
+    pub fn holds_shared_limit(&self, job: JobId) -> bool {
+        self.resident_number(job)
+            .is_some_and(|number| self.has_shared_concurrency(self.jobs[number].lane))
+    }
+
+    pub(in crate::dispatch) fn has_shared_concurrency(&self, lane: LaneRef) -> bool {
+        let mut limits = self.dispatch.lanes[lane].shared.iter();
+        limits.any(|shared| self.dispatch.gates[shared.limiter].limit.concurrency > 0)
+    }
+
     /// Returns the member keys of the shared limits that apply to a lane, each with the cost of one job.
     pub(super) fn member_keys(&self, lane: &Lane) -> Vec<(GateKey, u32)> {
         if self.is_exempt(lane.tenant) {

@@ -67,6 +67,20 @@ fn limit_spans_the_matching_tenants_in_addition_to_their_own_rules() {
 }
 
 #[test]
+fn lease_tells_the_worker_whether_it_holds_a_shared_concurrency_limit() {
+    let mut bed = with_rule(shared("c-1*", None, 2));
+    set(&mut bed, shared("c-2*", Some((10, 1_000, 10)), 0));
+    set(&mut bed, rule(LimitLevel::Key, "other", "llm", None, 2));
+    for (id, tenant, expected) in [(1, "c-1", true), (2, "c-2", false), (3, "other", false)] {
+        assert!(starts(&mut bed, id, tenant));
+        let leases = bed.core.assignments(SessionId(1));
+        let lease = leases.iter().find(|lease| lease.spec.id == JobId(id)).unwrap();
+        assert_eq!(lease.holds_shared_limit, expected, "{tenant}");
+        assert_eq!(bed.core.holds_shared_limit(JobId(id)), expected, "{tenant}");
+    }
+}
+
+#[test]
 fn new_rule_counts_the_running_jobs_and_its_deletion_releases_the_waiting_ones() {
     let mut bed = with_rule(shared("other*", None, 1));
     assert!(starts(&mut bed, 1, "c-1"));
