@@ -109,6 +109,22 @@ def test_rule_12_job_that_waits_too_long_is_handed_back(connect, limit):
     assert not worker.printed("started", waiting)
 
 
+@pytest.mark.parametrize("suspect", [False, True])
+def test_rule_12_job_with_a_shared_limit_is_not_prefetched(connect, suspect):
+    worker, session = connect(slots=1, prefetch=1)
+    running, waiting = job(do("wait")), job(holds_shared_limit=True, suspect=suspect)
+    session.expect_credits(2)
+    session.lease(running)
+    worker.event("started", running)
+    session.lease(waiting)
+    assert session.outcome(waiting) == "preempted"
+    session.stop(running, "CANCEL")
+    session.expect_credits(2 + 1)
+    session.round_trip()
+    session.expect_credits(2 + 2)
+    assert not worker.printed("started", waiting)
+
+
 def test_rule_12_time_elapses_while_a_job_waits_for_a_slot(connect):
     worker, session = connect(slots=1, prefetch=1)
     waiting = job(time_left={"seconds": 600})

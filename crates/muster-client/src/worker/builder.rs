@@ -202,6 +202,8 @@ impl WorkerBuilder {
     /// can start it while this worker is busy. Rate limits apply when a job is fetched, so prefetched jobs may start
     /// closer together than the rate allows. They also start even if their key is throttled or their kind is paused in
     /// the meantime.
+    ///
+    /// The worker stops prefetching while it receives jobs under a shared concurrency limit.
     pub fn prefetch(mut self, jobs: u32) -> Self {
         self.prefetch = jobs;
         self

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use tokio::time::Instant;
 
+use super::prefetch::SHARED_WAIT_MAX;
 use super::{Attempt, Pool};
 use crate::worker::builder::find_handler;
 use crate::worker::context::{Context, StopReason};
@@ -112,13 +113,14 @@ impl Pool {
     }
 
     /// Hands back the jobs that have waited for half of their timeout or heartbeat timeout, so that another worker can
-    /// run them in time. The timeouts of a suspect start only when it is confirmed.
+    /// run them in time. The timeouts of a suspect start only when it is confirmed. A job that holds a shared limit is
+    /// handed back sooner.
     pub(in crate::worker) fn hand_back_overdue(&mut self, now: Instant) {
         self.hand_back_waiting(|waiting| {
             let (context, waited) = (&waiting.context, now.saturating_duration_since(waiting.since));
             let is_overdue = context.time_left().is_some_and(|left| left <= waited)
                 || context.heartbeat_timeout().is_some_and(|timeout| timeout / 2 <= waited);
-            is_overdue && !context.is_suspect()
+            is_overdue && !context.is_suspect() || waiting.holds_shared_limit && waited > SHARED_WAIT_MAX
         });
     }
 

@@ -2,6 +2,7 @@
 
 mod admission;
 mod effects;
+mod prefetch;
 mod recovery;
 mod resumption;
 
@@ -15,6 +16,7 @@ use muster_proto::v1::attempt_report::Outcome;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+use self::prefetch::Prefetch;
 use super::attempt::Launcher;
 use super::builder::{Handlers, Worker};
 use super::children::spec_bytes;
@@ -50,6 +52,8 @@ struct Attempt {
     slots: u32,
     /// The time at which the job arrived, or at which its handler was abandoned.
     since: Instant,
+    /// True if the job counts towards a shared concurrency limit and does not have to run alone.
+    holds_shared_limit: bool,
     task: Option<AbortHandle>,
     /// True if the attempt's handler runs on a blocking thread, and therefore cannot be interrupted.
     blocking: bool,
@@ -107,8 +111,7 @@ pub(super) struct Pool {
     report_allowance: usize,
     /// The serial number of the session that receives the credits.
     session: u64,
-    /// Maximum number of slots that running and waiting jobs may hold: the concurrency plus the prefetch.
-    capacity: u32,
+    prefetch: Prefetch,
     /// The unsent heartbeats, progress reports and checkpoints of running handlers.
     notes: Arc<Notes>,
     resender: Resender,
@@ -168,7 +171,7 @@ impl Pool {
             credits: 0,
             report_allowance: REPORT_BYTES_MAX,
             session: 0,
-            capacity: worker.concurrency + worker.prefetch,
+            prefetch: Prefetch::new(worker.prefetch),
             notes: Arc::default(),
             resender: Resender::new(runtime),
         }
@@ -232,7 +235,7 @@ impl Pool {
         self.abandoned_unsent = !self.abandoned.is_empty();
         let holders = self.attempts.values().filter(|attempt| attempt.state.holds_slots());
         let held: u32 = holders.map(|attempt| attempt.slots).sum();
-        self.credits = i64::from(self.capacity) - i64::from(held);
+        self.credits = i64::from(self.slots + self.prefetch.slots()) - i64::from(held);
         self.reports = self.leases().filter_map(|attempt| attempt.report.clone()).collect();
         self.report_allowance = if self.reports.is_empty() {
             REPORT_BYTES_MAX
@@ -327,10 +330,13 @@ impl Pool {
             self.credits += i64::from(slots);
             return;
         }
+        self.credits += self.prefetch.on_arrival(job.holds_shared_limit, arrived_at);
         // All handlers share this process, so every kind of isolation means running alone.
-        if job.isolation != i32::from(v1::Isolation::Unspecified) {
+        let is_isolated = job.isolation != i32::from(v1::Isolation::Unspecified);
+        if is_isolated {
             self.isolated.push(fence);
         }
+        let holds_shared_limit = job.holds_shared_limit && !is_isolated;
         let payload = job.payload.take().unwrap_or_default();
         job.checkpoint = secret::open_checkpoint(&self.codec, &mut job);
         let (state, notes) = (Arc::clone(&self.state), Arc::clone(&self.notes));
@@ -343,6 +349,7 @@ impl Pool {
             session,
             slots,
             since: arrived_at,
+            holds_shared_limit,
             task: None,
             blocking: false,
             report: None,

@@ -184,6 +184,25 @@ fn exchange(pool: &mut Pool) -> u32 {
 }
 
 #[tokio::test]
+async fn prefetching_resumes_with_a_job_that_arrives_a_minute_after_the_last_shared_limit() {
+    let (mut pool, ..) = pool();
+    pool.prefetch = Prefetch::new(8);
+    pool.session_opened(1);
+    let start = Instant::now();
+    assert_eq!(exchange(&mut pool), 12);
+    for (fence, seconds, holds_shared_limit, credits) in [(1, 0, true, -8), (2, 59, false, -8), (3, 60, false, 0)] {
+        let job = v1::LeasedJob {
+            id: JobId::new().to_string(),
+            fence,
+            holds_shared_limit,
+            ..v1::LeasedJob::default()
+        };
+        pool.arrive(1, job, start + Duration::from_secs(seconds));
+        assert_eq!(pool.credits, credits, "after {seconds} s");
+    }
+}
+
+#[tokio::test]
 async fn random_events_end_each_lease_once_and_leak_no_slot() {
     // This node never responds, so a suspect stays in `Confirming`.
     let node = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

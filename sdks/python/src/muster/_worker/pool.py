@@ -16,6 +16,7 @@ from .._errors import ClusterError
 from .._execute import is_completion
 from .._notes import Notes
 from .._outcomes import job_error
+from .._prefetch import SHARED_WAIT_SECONDS, Prefetch, must_start_soon
 from .._proto import jobs_pb2
 from .._proto import workers_pb2 as pb
 from .attempt import Attempt
@@ -46,8 +47,10 @@ class Pool:
         self._calls = calls
         self._concurrency = concurrency
         self._busy = 0
-        # Slots that no waiting or running attempt occupies.
-        self._free = concurrency + prefetch
+        # Slots that no waiting or running attempt occupies. Prefetched jobs make the number negative.
+        self._free = concurrency
+        self._prefetch_slots = prefetch
+        self._prefetch = Prefetch()
         # The attempts that are not done, by fence, and an index of them by state.
         self._attempts: dict[int, Attempt] = {}
         self._by_state: dict[AttemptState, dict[int, Attempt]] = {
@@ -68,7 +71,9 @@ class Pool:
     @property
     def wanted(self) -> int:
         """The number of slots for which the worker wants jobs."""
-        return self._free if not self._exclusive and self._processes.is_available else 0
+        if self._exclusive or not self._processes.is_available:
+            return 0
+        return self._free + (0 if self._prefetch.is_paused else self._prefetch_slots)
 
     @property
     def has_free_slot(self) -> bool:
@@ -131,6 +136,7 @@ class Pool:
             self._attempts[attempt.fence] = self._by_state["waiting"][attempt.fence] = attempt
             self._latest[attempt.id] = attempt
             self._free -= attempt.slots
+            self._prefetch.on_arrival(job, now)
             if not takes_jobs:
                 self._stop(attempt, SHUTDOWN)
             elif job.isolation == pb.ISOLATION_WORKER:
@@ -327,10 +333,14 @@ class Pool:
 
     def hand_back_overdue(self, now: float) -> None:
         """Hands back attempts that have waited too long. The timeout of an unconfirmed suspect costs it nothing."""
-        unsent = self.attempts("waiting")
-        self._hand_back(
-            attempt for attempt in unsent if not attempt.job.suspect and attempt.has_waited(_WAIT_SHARE_MAX, now)
-        )
+
+        def is_overdue(attempt: Attempt) -> bool:
+            job, lacks_slot = attempt.job, attempt.process is None
+            if lacks_slot and must_start_soon(job) and now - attempt.arrived_at > SHARED_WAIT_SECONDS:
+                return True
+            return not job.suspect and attempt.has_waited(_WAIT_SHARE_MAX, now)
+
+        self._hand_back(filter(is_overdue, self.attempts("waiting")))
 
     def hand_back_withdrawn(self, attempt: Attempt) -> None:
         self._handle(attempt, "finish")

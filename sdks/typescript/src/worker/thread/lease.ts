@@ -18,6 +18,8 @@ export interface Lease {
   deadline: number;
   /** When the job is handed back if it has not been sent to a process, on the monotonic clock. */
   readonly startBy: number;
+  /** When the job is handed back if it has no slot, because it holds a shared limit. */
+  readonly placeBy: number;
   /** The process in which the attempt occupies slots. It may still be loading. */
   process?: HandlerProcess;
   /** The job's position among the jobs that were sent to its process. */

@@ -16,6 +16,7 @@ import { precedes } from "../gate.js";
 import type { Amendment, Note, Outcome, StopReason, ThreadConfig, WorkerStats } from "../messages.js";
 import type { Lease } from "./lease.js";
 import { Notes, type WireNote } from "./notes.js";
+import { placeBy } from "./prefetch.js";
 import type { HandlerProcess, Processes } from "./process.js";
 import { toReport } from "./report.js";
 import { Resender } from "./resend.js";
@@ -273,7 +274,7 @@ export class Pool implements SchedulerOwner {
     detachBytes(job);
     const { timeout, deadline } = timeLimit(job.timeLeft);
     const startBy = now() + Math.min(timeout, job.heartbeatTimeout ? durationMs(job.heartbeatTimeout) : Infinity) / 2;
-    const lease: Lease = { state: "waiting", job, session, slots, timeout, deadline, startBy };
+    const lease: Lease = { state: "waiting", job, session, slots, timeout, deadline, startBy, placeBy: placeBy(job) };
     this.#attempts.set(job.fence, lease);
     this.#newest.set(job.id, lease);
     this.scheduler.add(lease);

@@ -5,6 +5,7 @@ import { Isolation, type LeasedJob } from "../../gen/muster/v1/workers_pb.js";
 import type { StopReason } from "../messages.js";
 import { AbandonedAttempts } from "./abandoned.js";
 import type { Lease } from "./lease.js";
+import { Prefetch } from "./prefetch.js";
 import type { Processes } from "./process.js";
 import { type AttemptEvent, holdsLease } from "./states.js";
 
@@ -23,24 +24,28 @@ export class Scheduler {
   readonly #starting = new Set<Lease>();
   /** The suspects that must have the worker to themselves, from their arrival until their report is acknowledged. */
   readonly #solitary = new Set<Lease>();
+  readonly #prefetch: Prefetch;
   #placedSlots = 0;
   #queuedSlots = 0;
 
   constructor(
     private readonly concurrency: number,
-    private readonly prefetch: number,
+    prefetch: number,
     private readonly processes: Processes,
     private readonly owner: SchedulerOwner,
-  ) {}
+  ) {
+    this.#prefetch = new Prefetch(prefetch);
+  }
 
   /** The slots for which the worker wants jobs now. */
   get freeSlots(): number {
     const { shared } = this.processes;
     if (!shared?.ready || shared.blocked || this.#solitary.size > 0) return 0;
-    return this.concurrency + this.prefetch - this.#placedSlots - this.#queuedSlots;
+    return this.concurrency + this.#prefetch.slots - this.#placedSlots - this.#queuedSlots;
   }
 
   add(lease: Lease): void {
+    this.#prefetch.onArrival(lease.job);
     this.#queue.add(lease);
     this.#queuedSlots += lease.slots;
     if (this.#needsWholeWorker(lease.job)) this.#solitary.add(lease);
@@ -78,7 +83,9 @@ export class Scheduler {
     const time = now();
     // An unconfirmed suspect is not charged for a timeout. A job whose own handler is stuck is charged, so that it ends.
     const isOverdue = ({ startBy, job }: Lease): boolean => time > startBy && !job.suspect && !this.#isStuck(job.id);
-    for (const lease of this.#queue) if (isOverdue(lease)) this.#handBack(lease);
+    for (const lease of this.#queue) {
+      if (isOverdue(lease) || (time > lease.placeBy && !this.#isStuck(lease.job.id))) this.#handBack(lease);
+    }
     for (const lease of this.#starting) if (isOverdue(lease)) this.#handBack(lease);
   }
 
