@@ -63,6 +63,20 @@ def test_autoscaler_starts_a_process_for_a_task_that_needs_confirmation(cluster,
         assert site.add.apply_async((1, 2), queue=queue).get(**WAIT) == 3
 
 
+@pytest.mark.parametrize("pool", ["prefork", "threads", "solo"])
+def test_busy_worker_leaves_a_shared_limit_to_another_tenant(cluster, site, queue, tmp_path, pool):
+    cluster.cli("limit", "set", "queue", queue, "--concurrency", "2", "--shared")
+    results = [site.block.apply_async((str(tmp_path),), queue=queue) for _ in range(4)]
+    with site.worker("--queues", queue, "--concurrency=1", f"--pool={pool}"):
+        eventually(lambda: started(tmp_path))
+        other = Site(cluster.directory, address=cluster.address, **PATIENT)
+        with other.worker("--queues", queue, "--pool=solo"):
+            assert other.add.apply_async((1, 2), queue=queue).get(timeout=TIMEOUT / 2) == 3
+        (tmp_path / "release").touch()
+        finished = [site.handle(result).wait(TIMEOUT) for result in results]
+    assert [(job.state, job.attempts) for job in finished] == [("succeeded", 1)] * 4
+
+
 def test_success_is_reported_once(site, queue):
     (site.directory / "calls").unlink(missing_ok=True)
     with site.worker("--queues", queue, "--concurrency=1", "--include=celery_call_log") as worker:

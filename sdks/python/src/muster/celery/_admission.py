@@ -2,7 +2,7 @@
 
 Celery receives a healthy job immediately. A *suspect*, whose earlier attempt was lost with its worker or process, waits
 for a free slot in the pool and for its task's rate limit, and its start is confirmed to the cluster before Celery
-decodes it.
+decodes it. A job that holds a shared limit also waits for a free slot, so that it can still be handed back.
 """
 
 from __future__ import annotations
@@ -57,6 +57,7 @@ class Admission:
             if lease.report.done():
                 self._waiting.popleft()
             elif lease.job.kind in limited or self._must_wait_for_token(lease):
+                lease.has_turn = True
                 limited.add(lease.job.kind)
                 deferred.append(self._waiting.popleft())
             elif self._has_room(lease):
@@ -74,6 +75,7 @@ class Admission:
         self._advance()
 
     def _admit(self, lease: Lease) -> None:
+        lease.has_turn = True
         self._admitted.add(lease)
         if lease.report.done():
             self._admitted.discard(lease)
@@ -100,12 +102,9 @@ class Admission:
         if lease.exclusive:
             return not self._admitted
         # A healthy job may queue inside Celery, unless it could take the slot of a suspect that is being confirmed.
-        if not lease.job.suspect and not self._confirming:
+        if not (lease.job.suspect or lease.job.holds_shared_limit or self._confirming):
             return True
-        # An autoscaler adds processes only for the tasks that Celery has received.
-        autoscaler = getattr(self._worker.controller, "autoscaler", None)
-        slots: int = autoscaler.max_concurrency if autoscaler else self._worker.pool.num_processes
-        return sum(not other.custom_strategy for other in list(self._admitted)) < slots
+        return sum(not other.custom_strategy for other in list(self._admitted)) < self._fetcher.pool_size()
 
     def _confirm(self, lease: Lease) -> None:
         def confirmed() -> None:

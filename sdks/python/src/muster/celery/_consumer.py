@@ -9,6 +9,7 @@ from celery import Task
 from celery.concurrency import prefork
 
 from .._errors import DecryptionError
+from .._frameworks import kind_of
 from . import _legacy_ping, _message, _outcomes, _revocations
 from ._admission import Admission
 from ._config import Config
@@ -16,6 +17,10 @@ from ._leases import Fetcher, Lease, Poller
 from ._outages import handling_task
 from ._reconciler import Reconciler, run_outcome_job
 from ._worker_loop import WorkerLoop
+
+
+def _has_custom_strategy(task: Task) -> bool:
+    return bool(task.Strategy != Task.Strategy)
 
 
 class Consumer:
@@ -37,6 +42,8 @@ class Consumer:
             config,
             queues,
             prefetch=lambda: qos.prefetch_count,
+            pool_size=self._pool_size,
+            custom_kinds={kind_of(name) for name, task in worker.app.tasks.items() if _has_custom_strategy(task)},
             deliver=lambda item: loop.post(lambda: self._receive(item)),
             separate_processes=separate_processes,
         )
@@ -46,6 +53,12 @@ class Consumer:
         if worker.app.conf.worker_enable_remote_control:
             pollers.append(_legacy_ping.Responder(config, worker, loop.round_trip))
         self.fetcher.start(revocations.read, pollers)
+
+    def _pool_size(self) -> int:
+        # An autoscaler adds processes only for the tasks that Celery has received.
+        autoscaler = getattr(self._worker.controller, "autoscaler", None)
+        size: int = autoscaler.max_concurrency if autoscaler else self._worker.pool.num_processes
+        return size
 
     def _receive(self, item: Lease | Exception) -> None:
         if isinstance(item, Exception):
@@ -62,7 +75,7 @@ class Consumer:
             message = _outcomes.Message(payload, self._channel, lease, self._config.client._connection)
             _revocations.prepare_check(message)
             task = self._worker.app.tasks.get(message.headers.get("task"))
-            if task is not None and task.Strategy != Task.Strategy:
+            if task is not None and _has_custom_strategy(task):
                 self._deliver_to_custom_strategy(message)
             else:
                 with handling_task():

@@ -25,6 +25,7 @@ from .._errors import ClusterError
 from .._fork import gate
 from .._ops import arun
 from .._outcomes import job_error
+from .._prefetch import SHARED_WAIT_SECONDS, Prefetch, must_start_soon
 from .._proto import jobs_pb2
 from .._proto import workers_pb2 as pb
 from ._config import Config
@@ -71,6 +72,8 @@ class Lease:
         self.reported = False
         self.lost = False
         self.cancel_requested = False
+        #: Whether the job was passed to Celery or waits for Celery's rate limit, instead of waiting for a slot.
+        self.has_turn = False
         #: Whether the task was passed to the pool or to a custom strategy.
         self.started = False
         self._lock = threading.RLock()
@@ -90,6 +93,10 @@ class Lease:
         with self._lock:
             if not self.started:
                 self.hand_back()
+
+    def withdraw_if_without_turn(self) -> None:
+        if not self.has_turn:
+            self.withdraw()
 
     def succeed(self) -> None:
         self._finish(pb.AttemptReport(succeeded=pb.Succeeded()))
@@ -122,13 +129,19 @@ class Lease:
 
 
 class Fetcher:
-    """Holds up to `prefetch()` leases. Passes each new lease, or the error that stopped it, to `deliver`."""
+    """Holds up to `prefetch()` leases, or `pool_size()` while it must not prefetch.
+
+    The tasks of `custom_kinds` have their own strategy, and do not count towards the pool's size.
+    Passes each new lease, or the error that stopped it, to `deliver`.
+    """
 
     def __init__(
         self,
         config: Config,
         queues: Collection[str],
         prefetch: Callable[[], int],
+        pool_size: Callable[[], int],
+        custom_kinds: Collection[str],
         deliver: Callable[[Lease | Exception], None],
         separate_processes: bool,
     ) -> None:
@@ -136,7 +149,10 @@ class Fetcher:
         self._lease_seconds = config.lease
         self._labels = config.labels
         self._queues = queues
-        self._prefetch = prefetch
+        self._prefetch_count = prefetch
+        self._prefetch = Prefetch()
+        self.pool_size = pool_size
+        self._custom_kinds = custom_kinds
         self._deliver = deliver
         self._exclusive = [pb.ISOLATION_WORKER] if separate_processes else [pb.ISOLATION_WORKER, pb.ISOLATION_PROCESS]
         self._held: dict[Lease, asyncio.Task[None]] = {}
@@ -232,7 +248,10 @@ class Fetcher:
             await asyncio.sleep(poller.interval)
 
     def _free_slots(self) -> int:
-        return min(self._prefetch() or _LEASES_MAX, _LEASES_MAX) - len(self._held)
+        free = min(self._prefetch_count() or _LEASES_MAX, _LEASES_MAX) - len(self._held)
+        if self._prefetch.is_paused:
+            return min(free, max(1, self.pool_size()) - sum(not lease.custom_strategy for lease in self._held))
+        return free
 
     def _is_isolating(self) -> bool:
         return any(lease.exclusive for lease in self._held)
@@ -283,6 +302,10 @@ class Fetcher:
         ]
         for lease in leases:
             self._held[lease] = asyncio.create_task(self._hold(lease))
+            self._prefetch.on_arrival(lease.job, time.monotonic())
+            lease.custom_strategy = lease.job.kind in self._custom_kinds
+            if must_start_soon(lease.job) and lease.job.schema_version == VERSION:
+                self._loop.call_later(SHARED_WAIT_SECONDS, lease.withdraw_if_without_turn)
         if self._is_isolating():
             for lease in self._held:
                 if not lease.exclusive:
