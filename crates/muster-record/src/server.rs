@@ -681,6 +681,9 @@ pub struct Extras {
     /// The steps that the job inherits from the job that it redrives.
     #[serde(default)]
     pub steps: Vec<StepRecord>,
+    /// Whether the job becomes dead when an attempt times out.
+    #[serde(default)]
+    pub fail_on_timeout: bool,
 }
 
 impl Extras {

@@ -341,6 +341,7 @@ pub(super) fn accepted<'e>(
             is_replay: spec.is_replay(),
             parent_step: steps::parent_step(spec),
             steps: steps::inherited(spec),
+            fail_on_timeout: spec.options.fail_on_timeout,
             ..Extras::default()
         },
     })));

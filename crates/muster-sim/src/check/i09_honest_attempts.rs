@@ -1,5 +1,5 @@
-//! I9: attempt counts are accurate, attempt limits hold, and a job dies exactly when it reaches a limit or fails
-//! permanently. Checked against the final scan and the log.
+//! I9: attempt counts are accurate, attempt limits hold, and a job dies exactly when it reaches a limit, fails
+//! permanently or times out with `fail_on_timeout`. Checked against the final scan and the log.
 
 use std::collections::HashMap;
 
@@ -51,9 +51,11 @@ fn check_externally(facts: &Facts, findings: &mut Findings) {
         }
     }
     if findings.needs_scan(facts) {
-        let with_deadline = facts.with_deadline();
+        let (with_deadline, failing_on_timeout) = (facts.with_deadline(), facts.failing_on_timeout());
         for row in facts.last.jobs.iter().filter(|row| !reset.contains(&facts.id(row.job))) {
             findings.count_checked(1);
+            // Only the log shows whether an attempt timed out.
+            observed[row.job as usize].failed_permanently |= failing_on_timeout.contains(&facts.id(row.job));
             if let Err(why) = check_row(
                 row,
                 observed[row.job as usize],
@@ -143,7 +145,11 @@ fn check_against_log(facts: &Facts, findings: &mut Findings) {
                 | Effect::Revoked { job, why: how, .. } => {
                     let Some(counters) = jobs.get_mut(job) else { continue };
                     match how {
-                        How::Failed { .. } | How::TimedOut => counters.failures += 1,
+                        How::Failed { .. } => counters.failures += 1,
+                        How::TimedOut => {
+                            counters.failures += 1;
+                            counters.failed_permanently |= counters.limits.extras.fail_on_timeout;
+                        }
                         How::Cancelled => counters.stopped = true,
                         How::FailedForGood => {
                             counters.failures += 1;
@@ -163,6 +169,11 @@ fn check_against_log(facts: &Facts, findings: &mut Findings) {
                     counters.failures += u32::from(std::mem::take(&mut counters.stopped));
                     findings.count_checked(1);
                     let counted = counters.failures + counters.crashes + 1;
+                    if counters.failed_permanently {
+                        findings.add_violation([counters.line, entry.line], || {
+                            format!("job {job} starts at index {index} after it has failed permanently")
+                        });
+                    }
                     if *attempt != counted {
                         findings.add_violation([counters.line, entry.line], || {
                             format!("job {job} at index {index}: attempt {attempt}, counted {counted}")
@@ -203,6 +214,21 @@ fn check_against_log(facts: &Facts, findings: &mut Findings) {
 mod tests {
     use crate::check::by_hand::*;
 
+    /// Returns the effects of a job with `fail_on_timeout` that is retried after a timeout.
+    fn retried_after_timeout() -> Vec<Effect> {
+        let (job, fence) = (id(9), 20 << 24);
+        vec![
+            accepted_as(job, |job| job.extras.fail_on_timeout = true),
+            granted(job, fence, 1),
+            Effect::Revoked {
+                job,
+                fence,
+                why: How::TimedOut,
+            },
+            granted(job, fence + 1, 2),
+        ]
+    }
+
     #[test]
     fn rejects_invalid_histories() {
         assert_detects(
@@ -214,6 +240,7 @@ mod tests {
                 &|history| change_job(history, B, |job| job.max_attempts = 1),
                 &|history| history.push(applied(20, vec![accepted(id(9), 0), granted(id(9), 20 << 24, 2)])),
                 &|history| history.push(applied(20, vec![accepted(id(9), 0), ended(id(9), JobState::Dead)])),
+                &|history| history.push(applied(20, retried_after_timeout())),
             ],
         );
     }

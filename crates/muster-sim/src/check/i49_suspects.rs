@@ -35,6 +35,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     check_isolation(facts, findings);
     let mut unconfirmed = Unconfirmed::default();
     let (mut confirming, mut crashed) = (HashSet::<Id, Fast>::default(), HashSet::<Id, Fast>::default());
+    let failing_on_timeout = facts.failing_on_timeout();
     let mut sessions: HashMap<Id, Id, Fast> = HashMap::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
@@ -43,7 +44,11 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
                 unconfirmed.0.contains(job) && sessions.get(job).is_some_and(|session| confirming.contains(session))
             };
             let verdict = match effect {
-                Effect::Suspect { job } => Some((job, crashed.contains(job), "is a suspect, but has not crashed")),
+                Effect::Suspect { job } => Some((
+                    job,
+                    crashed.contains(job) || failing_on_timeout.contains(job),
+                    "is a suspect, but has not crashed",
+                )),
                 Effect::NotCharged { job } => Some((job, has_not_started(job), "is not charged, but may have started")),
                 Effect::Revoked {
                     job,

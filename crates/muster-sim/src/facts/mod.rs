@@ -208,6 +208,14 @@ impl Facts {
         })
     }
 
+    /// Returns the jobs that become dead when an attempt times out.
+    pub fn failing_on_timeout(&self) -> HashSet<Id, Fast> {
+        self.jobs_with(|effect| match effect {
+            Effect::Accepted(job) if job.extras.fail_on_timeout => Some(job.job),
+            _ => None,
+        })
+    }
+
     /// Returns the job ids that `select` extracts from the recorded effects of all log entries.
     pub fn jobs_with(&self, select: impl Fn(&Effect) -> Option<Id>) -> HashSet<Id, Fast> {
         self.entries

@@ -41,6 +41,7 @@ const fn kind(name: &'static str, weight: u64, times_out: bool, heartbeat_timeou
         attempts: 1..5,
         timeout: if times_out { 100..1_000 } else { 0..0 },
         heartbeat_timeout,
+        fail_on_timeout: false,
         limit_key: None,
     }
 }

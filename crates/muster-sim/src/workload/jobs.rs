@@ -84,6 +84,7 @@ impl Profile {
             max_crashes: rng.between(self.crashes.start, self.crashes.end) as u32,
             backoff: self.backoff(rng),
             attempt_timeout: rng.between(kind.timeout.start, kind.timeout.end),
+            fail_on_timeout: kind.fail_on_timeout,
             expires_in: if rng.percent(8) { self.time(20, 500, rng) } else { 0 },
             required_labels: if rng.percent(5) {
                 label(LABEL.0, LABEL.1)

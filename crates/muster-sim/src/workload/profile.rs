@@ -59,6 +59,8 @@ pub struct Kind {
     pub timeout: Range<Millis>,
     /// The heartbeat timeout of the jobs of this kind; 0 disables it.
     pub heartbeat_timeout: Millis,
+    /// Whether the jobs of this kind become dead when an attempt times out.
+    pub fail_on_timeout: bool,
     /// A limit key that every job of this kind has, in addition to any random ones.
     pub limit_key: Option<&'static str>,
 }

@@ -73,6 +73,9 @@ pub(super) fn options(spec: &JobSpec) -> Enqueue {
     } else if spec.available_at > 0 {
         options = options.run_at(UNIX_EPOCH + millis(spec.available_at));
     }
+    if own.fail_on_timeout {
+        options = options.fail_on_timeout(true);
+    }
     if own.expires_in > 0 {
         options = options.expires_in(millis(own.expires_in));
     }

@@ -21,6 +21,7 @@ const fn kind(name: &'static str, weight: u64, argument: Range<u64>, attempts: u
         attempts: attempts..attempts,
         timeout: 4_000..4_000,
         heartbeat_timeout: 0,
+        fail_on_timeout: false,
         limit_key: None,
     }
 }
@@ -49,6 +50,12 @@ pub(crate) static PROFILE: Profile = Profile {
         Kind {
             timeout: 700..700,
             ..kind("stuck", 2, 0..0, 2)
+        },
+        // About half of these jobs exceed their timeout.
+        Kind {
+            timeout: 700..700,
+            fail_on_timeout: true,
+            ..kind("overdue", 2, 0..1_400, 15)
         },
     ],
     paused_kinds: &["moody"],

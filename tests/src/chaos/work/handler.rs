@@ -9,8 +9,8 @@ use crate::chaos::load::CALM;
 use crate::chaos::world::World;
 
 /// The job kinds that the workers of a chaos run handle. Workers that use the client library also run durable functions.
-pub(super) const KINDS: [&str; 7 + CALM.len()] = [
-    "work", "long", "flaky", "moody", "fatal", "doomed", "stuck", CALM[0], CALM[1], CALM[2], CALM[3],
+pub(super) const KINDS: [&str; 8 + CALM.len()] = [
+    "work", "long", "flaky", "moody", "fatal", "doomed", "stuck", "overdue", CALM[0], CALM[1], CALM[2], CALM[3],
 ];
 /// The delay of a job that is snoozed or throttled.
 pub(super) const SNOOZE: Duration = Duration::from_millis(200);
@@ -41,7 +41,7 @@ impl Attempt {
         log.started(self.job, self.fence, self.number);
         self.write(world, log);
         let time = match self.kind.as_str() {
-            "work" => u64::from(self.argument),
+            "work" | "overdue" => u64::from(self.argument),
             // Only the first attempts are long. Some workers send no heartbeats, so the job could otherwise time out on
             // every attempt.
             "long" if self.number <= 2 => u64::from(self.argument),
