@@ -176,7 +176,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The leader spends {{ $value | humanizePercentage }} of its time replicating or applying log entries
-          description: More nodes would not help. See "When one cluster is not enough" in docs/operations/sizing.md.
+          description: Check whether the leader lacks CPU time; more nodes would not help. See "When one cluster is not enough" in docs/operations/sizing.md.
 
       - alert: MusterJobMemoryHigh
         expr: max by (job) (muster_jobs_memory_bytes / (muster_jobs_memory_limit_bytes > 0)) > 0.7

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::membership::Membership;
 use crate::status::freshness::Confirmations;
 use crate::status::metrics::CurrentMetrics;
+use crate::status::thread_time::ThreadTime;
 use crate::storage::{AppliedState, BusyTime, lock_yielding};
 use crate::time::housekeeping;
 use crate::types::{LogId, OpenRaft};
@@ -39,9 +40,7 @@ impl GaugePublisher {
         let age = metrics::gauge!("muster_state_age_seconds");
         let busy = metrics::gauge!("muster_apply_busy_ratio");
         let thread_busy = metrics::gauge!("muster_raft_thread_busy_ratio");
-        // This task runs on the Raft thread, which is the only worker of its runtime.
-        let runtime = tokio::runtime::Handle::current().metrics();
-        let (mut published_at, mut worked) = (Instant::now(), runtime.worker_total_busy_duration(0));
+        let (mut published_at, mut worked) = (Instant::now(), ThreadTime::now());
         let mut interval = housekeeping::every(EVERY);
         loop {
             tokio::select! {
@@ -51,8 +50,8 @@ impl GaugePublisher {
             let now = Instant::now();
             let period = now - std::mem::replace(&mut published_at, now);
             busy.set(self.busy.take_ratio(period));
-            let before = std::mem::replace(&mut worked, runtime.worker_total_busy_duration(0));
-            thread_busy.set(worked.saturating_sub(before).div_duration_f64(period).min(1.0));
+            let before = std::mem::replace(&mut worked, ThreadTime::now());
+            thread_busy.set(worked.busy_since(before).div_duration_f64(period).min(1.0));
             let (membership, applied_index) = {
                 let raft_metrics = self.raft.current_metrics();
                 let index = |id: Option<LogId>| id.map_or(0, |id| id.index);

@@ -12,3 +12,4 @@ pub(crate) mod local_clients;
 pub(crate) mod metrics;
 pub(crate) mod role;
 pub(crate) mod silence;
+mod thread_time;

@@ -52,7 +52,7 @@ const GAUGES: &[(&str, &str)] = &[
     ),
     (
         "muster_raft_thread_busy_ratio",
-        "Share of the last second in which the Raft thread was working.",
+        "Share of the last second in which the Raft thread was working or waiting for a CPU.",
     ),
     (
         "muster_backlog_limit_bytes",
