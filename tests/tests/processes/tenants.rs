@@ -2,10 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 
-use muster_client::{Client, Enqueue, JobId, JobSearch, RawJob};
+use std::time::Duration;
+
+use muster_client::{Client, Enqueue, JobId, JobSearch, RawJob, Worker};
 use muster_proto::v1;
 use muster_proto::v1::job_service_client::JobServiceClient;
-use muster_tests::Cluster;
+use muster_tests::{Cluster, eventually};
 use serde_json::Value;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -115,7 +117,21 @@ async fn a_tenant_is_suspended_exported_and_purged() {
         "{jobs:?}"
     );
 
-    let receipt = cluster.muster("tenant purge shop --yes -o json").await.json();
+    let worker = Worker::builder(&client)
+        .tenant("shop")
+        .tenant("default")
+        .name("both")
+        .raw_handler("rare", |_, _| std::future::pending());
+    let worker = tokio::spawn(worker.build().unwrap().run_until(std::future::pending()));
+    eventually("the worker's session", Duration::from_mins(1), async || {
+        let workers = client.workers().await.ok()?;
+        workers.into_iter().find(|worker| worker.name == "both")
+    })
+    .await;
+    let purged = cluster.muster("tenant purge shop --yes -o json").await;
+    assert!(purged.stderr.contains(r#"other tenants, such as "both""#), "{purged:?}");
+    worker.abort();
+    let receipt = purged.json();
     let counts = ["live_jobs", "ended_jobs", "keys", "limits"].map(|count| receipt[count].as_u64());
     assert_eq!(counts, [2, 1, 1, 1].map(Some), "{receipt}");
     let record = &receipt["record"];
@@ -160,7 +176,7 @@ async fn a_page_includes_data_up_to_its_size_limit_and_the_client_fetches_the_re
         include_data: true,
         ..v1::ListJobsRequest::default()
     });
-    request.set_timeout(std::time::Duration::from_secs(30));
+    request.set_timeout(Duration::from_secs(30));
     let service = JobServiceClient::connect(cluster.address(1)).await.unwrap();
     let mut service = service.max_decoding_message_size(9 << 20);
     let page = service.list_jobs(request).await.unwrap().into_inner();

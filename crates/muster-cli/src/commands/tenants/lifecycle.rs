@@ -37,6 +37,7 @@ pub(crate) async fn purge(run: &Run, name: &str, yes: bool) -> Result<(), Failur
             ));
         }
     }
+    warn_of_shared_workers(run, name).await;
     if !yes {
         confirm(&action, name)?;
     }
@@ -59,6 +60,21 @@ pub(crate) async fn purge(run: &Run, name: &str, yes: bool) -> Result<(), Failur
     );
     run.output.text(json!(receipt), &text);
     Ok(())
+}
+
+/// Warns that the purge will drain workers on which other tenants depend.
+async fn warn_of_shared_workers(run: &Run, name: &str) {
+    // The warning is optional, so a failure of this call does not matter.
+    let mut workers = run.client.workers().await.unwrap_or_default();
+    workers.retain(|worker| worker.tenants.len() > 1 && worker.tenants.iter().any(|tenant| tenant == name));
+    if let Some(first) = workers.first() {
+        muster_print::remark(format!(
+            "warning: the purge drains {} worker(s) that also serve other tenants, such as {:?}; restart them without \
+             tenant {name}",
+            human::count(workers.len() as u64),
+            first.name
+        ));
+    }
 }
 
 /// Asks the user to confirm the deletion of a tenant by typing its name.
