@@ -127,7 +127,14 @@ pub(crate) async fn run(run: &Run, mut args: AddArgs) -> Result<(), Failure> {
         batches::seal(run, batch).await?;
     }
     let sealed = if args.seal { "; the batch is sealed" } else { "" };
-    let value = json!({ "id": batch, "added": added, "existed": lines.len() as u64 - added, "sealed": args.seal });
+    let existed = lines.len() as u64 - added;
+    if existed > 0 {
+        run.output.remark(&format!(
+            "{} line(s) matched an existing job; the batch waits only for the jobs that it has created",
+            human::count(existed)
+        ));
+    }
+    let value = json!({ "id": batch, "added": added, "existed": existed, "sealed": args.seal });
     run.output
         .text(value, &format!("jobs added: {}{sealed}", human::count(added)));
     Ok(())
