@@ -54,23 +54,17 @@ impl RabbitMq {
         mapper.args(["-port", &epmd.to_string(), "-address", "127.0.0.1"]);
         servers.start("epmd", &mut mapper)?;
         servers.until_listening(*epmd).await?;
-        let amqp: Vec<u16> = ports.chunks_exact(2).map(|pair| pair[0]).collect();
         for (id, pair) in (1..).zip(ports.chunks_exact(2)) {
             let mut node = node(&home, args, &servers, id, pair, *epmd)?;
+            servers.start(&format!("node-{id}"), &mut node)?;
+            // Nodes that start simultaneously take much longer to find each other. A starting node also checks that
+            // its port is free on all interfaces, so the proxy must start later.
+            servers.until_listening(pair[0]).await?;
             if args.peer_delay > 0 {
                 servers.network.forward(pair[1], (interface(args), pair[1]).into())?;
             }
-            servers.start(&format!("node-{id}"), &mut node)?;
-            // Let the first node form the cluster before the others join. Three nodes that start simultaneously take
-            // much longer to find each other.
-            if id == 1 {
-                servers.until_listening(pair[0]).await?;
-            }
         }
-        for port in &amqp {
-            servers.until_listening(*port).await?;
-        }
-        let uri = format!("amqp://guest:guest@127.0.0.1:{}/%2f", amqp[0]);
+        let uri = format!("amqp://guest:guest@127.0.0.1:{}/%2f", ports[0]);
         Ok(Self { servers, version, uri })
     }
 }
