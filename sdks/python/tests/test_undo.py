@@ -1,6 +1,6 @@
 """Generated workloads have the same effects after a mass cancellation and its undo as without them.
 
-The only exception is a job whose failure hook is waiting: then the hook runs instead of the job.
+The only exception is a family of jobs in which a hook is waiting: then its hooks run instead of their jobs.
 """
 
 import os
@@ -10,10 +10,11 @@ from collections import Counter
 import muster
 from harness import WorkerProcess
 from muster_harness import TIMEOUT, Cluster, eventually
-from undo_app import hook, leaf, tree
+from undo_app import entity, leaf, prepare
 
 TENANTS = 16
 ITEMS = 6
+KINDS = ["leaf", "tree", "hook", "entity"]
 LIVE = ["scheduled", "available", "running", "retrying", "blocked"]
 
 
@@ -23,61 +24,75 @@ class Workload:
     def __init__(self, cluster, tenant, seed):
         self.cluster, self.tenant, self.rng = cluster, tenant, random.Random(f"{seed} {tenant}")
         self.client = muster.Client(address=cluster.address, tenant=tenant, timeout=TIMEOUT)
-        self.effects, self.orders = [], []
+        self.effects, self.orders = {}, []
         cluster.cli("tenant", "create", tenant)
 
     def enqueue(self):
         for number in range(ITEMS):
-            self.rng.choice([self.ordered, self.unique, self.with_hook, self.tree, self.tree])(
-                f"{self.tenant}.{number}"
-            )
+            name = f"{self.tenant}.{number}"
+            self.effects[name] = self.rng.choice([self.ordered, self.unique, self.entity, *[self.tree] * 3])(name)
 
     def ordered(self, name):
         self.orders.append([f"{name}.{number}" for number in range(self.rng.randint(1, 3))])
-        self.effects += self.orders[-1]
         for each in self.orders[-1]:
             self.client.enqueue(leaf.using(ordering_key=name).prepare(each))
+        return self.orders[-1]
 
     def unique(self, name):
         unique = muster.Unique(name, on_conflict=self.rng.choice(["replace", "debounce", "supersede"]))
         revisions = [f"{name}.{number}" for number in range(self.rng.randint(1, 3))]
-        self.effects.append(revisions[-1])
         for revision in revisions:
             self.client.enqueue(leaf.using(unique=unique).prepare(revision))
+        return revisions[-1:]
 
-    def with_hook(self, name):
-        self.effects.append(name)
-        self.client.enqueue(leaf.using(on_failure=hook.prepare(name)).prepare(name))
+    def entity(self, name):
+        signals = [f"{name}.{number}" for number in range(self.rng.randint(1, 3))]
+        for signal in signals:
+            job = self.client.signal_with_start(entity.using(unique=muster.Unique(name)).prepare(), "effect", signal)
+            # A key admits only one waiting redrive, so a third job would need another undo.
+            if signal == signals[0] and self.rng.random() < 0.5:
+                job.cancel()
+        return signals
 
     def tree(self, name):
-        self.client.enqueue(tree.prepare(name, self.children(name, depth=3)))
+        effects = []
+        self.client.enqueue(prepare(self.node(name, 3, effects)))
+        return effects
 
-    def children(self, parent, depth):
-        self.effects += [f"{parent}:before", f"{parent}:after"]
-        children = []
-        for number in range(self.rng.randint(1, 2)):
-            name, detach = f"{parent}.{number}", self.rng.random() < 0.4
-            below = self.children(name, depth - 1) if depth > 1 and self.rng.random() < 0.5 else []
-            self.effects += [] if below else [name]
-            is_awaited = not detach or self.rng.random() < 0.5
-            children.append({"name": name, "children": below, "detach": detach, "is_awaited": is_awaited})
-        return children
+    def node(self, name, depth, effects):
+        count = self.rng.randint(1, 2) if depth and self.rng.random() < 0.25 * depth else 0
+        effects += [f"{name}:before", f"{name}:after"] if count else [name]
+        detach = self.rng.random() < 0.4
+        return {
+            "name": name,
+            "children": [self.node(f"{name}.{number}", depth - 1, effects) for number in range(count)],
+            "hook": self.rng.choice(["on_cancel", "on_failure", *[None] * 4]),
+            "detach": detach,
+            "is_awaited": not detach or self.rng.random() < 0.5,
+        }
 
     def cancel_and_undo(self):
-        kinds = [("--kind", kind) for kind in self.rng.sample(["leaf", "tree", "hook"], 3)]
-        for selection in self.rng.choice([kinds, [("--queue", "default")] * self.rng.randint(1, 2)]):
-            self.cli("job", "cancel", *selection)
-        for _ in range(self.rng.randint(1, 2)):
-            self.cli("job", "redrive", "--state", "cancelled", "--ended-after", "1h")
+        for _ in range(self.rng.randint(1, 3)):
+            kinds = [("--kind", kind) for kind in self.rng.sample(KINDS, len(KINDS))]
+            for selection in self.rng.choice([kinds, [("--queue", "default")] * self.rng.randint(1, 2)]):
+                self.cli("job", "cancel", *selection)
+            for _ in range(self.rng.randint(1, 2)):
+                self.cli("job", "redrive", "--state", "cancelled", "--ended-after", "1h")
 
     def cli(self, *arguments):
         print(self.tenant, *arguments, self.cluster.cli(*arguments, MUSTER_TENANT=self.tenant))
 
     def check(self, effects):
-        own = [effect for effect in effects if effect.startswith(f"{self.tenant}.")]
-        assert Counter(effect.removesuffix(":hook") for effect in own) == Counter(self.effects)
+        for item, expected in self.effects.items():
+            own = Counter(effect for effect in effects if effect.startswith(item))
+            hooks = Counter({effect: 1 for effect in own if effect.endswith(":hook")})
+            replaced = [name.removesuffix(":hook") + suffix for name in hooks for suffix in ("", ":after")]
+            if hooks:
+                assert own <= Counter(expected) - Counter(replaced) + hooks
+            else:
+                assert own == Counter(expected)
         for order in self.orders:
-            assert [effect for effect in own if effect in order] == order
+            assert [effect for effect in effects if effect in order] == order
 
 
 def test_undo_restores_generated_workloads(tmp_path):
@@ -92,7 +107,7 @@ def test_undo_restores_generated_workloads(tmp_path):
         def wait_until_none(**selection):
             eventually(lambda: not any(each.client.list_jobs(**selection) for each in workloads))
 
-        set_kinds("pause", "leaf", "hook")
+        set_kinds("pause", "leaf", "hook", "entity")
         with WorkerProcess(tmp_path, "--tenant", "*", target="undo_app:app", MUSTER_ADDRESS=cluster.address):
             for workload in workloads:
                 workload.enqueue()
@@ -101,7 +116,7 @@ def test_undo_restores_generated_workloads(tmp_path):
             set_kinds("pause", "tree")
             for workload in workloads:
                 workload.cancel_and_undo()
-            set_kinds("resume", "tree", "leaf", "hook")
+            set_kinds("resume", *KINDS)
             wait_until_none(states=LIVE)
     effects = (tmp_path / "effects").read_text().splitlines()
     for workload in workloads:

@@ -194,6 +194,14 @@ errors! {
             "the on_failure job of job {job} may have undone its steps; use --from-step NAME to run steps again, or --keep-steps \
              to skip the completed ones"
         ) facts(job = job);
+        CancellationHandled { job: JobId, hook: JobId } => (
+            "the hook {hook} acts on the cancellation of job {job}; cancel the hook if it has not started, or use --keep-steps \
+             to redrive the job regardless"
+        ) facts(job = job, hook = hook);
+        HooksUnchecked { job: JobId, max: usize } => (
+            "job {job} has more than {max} descendants, so their hooks were not all checked; use --keep-steps to \
+             redrive it regardless"
+        ) facts(job = job);
     }
     HookUnfinished "HOOK_UNFINISHED" FailedPrecondition {
         HookUnfinished { job: JobId, hook: JobId } => (
@@ -212,7 +220,7 @@ errors! {
             ("job {by} also matches the filter, and its replay creates its child {job} again")
             facts(job = job, by = by);
         SupersededHook { job: JobId, by: JobId } =>
-            ("job {job} is the hook of job {by}, which also matches the filter or has been redriven")
+            ("job {job} is the hook of job {by}, which runs again")
             facts(job = job, by = by);
         SupersededChild { job: JobId, by: JobId } =>
             ("the redrive of job {by} starts its child {job} again")

@@ -18,6 +18,7 @@ use muster_store::{HistoryCursor, StateStore};
 use super::recent::Recent;
 use super::sorter::Sorter;
 use super::superseded::{Key, Newest, Recency, key_of, other_run, recency_of, with_redriven};
+use super::undo::Undo;
 use crate::errors::Error;
 use crate::services::jobs::list::HISTORY_BUDGET;
 
@@ -45,7 +46,7 @@ pub(super) struct Candidate {
     /// The position that the redrive has reached once the job is processed.
     pub(super) position: Seen,
     pub(super) job: Arc<JobRow>,
-    /// The reason to skip this job, if a more recent job supersedes it.
+    /// The reason to skip this job, if another job supersedes it or has acted on its cancellation.
     pub(super) superseded: Option<Error>,
 }
 
@@ -115,7 +116,11 @@ impl Sorting {
             return Ok(None);
         }
         let (mut jobs, mut position) = (Vec::new(), row.seen);
+        let mut undo = Undo::new(store, &filter, &row.what);
         for (sequence, runs) in self.jobs.iter().take(most) {
+            if undo.has_used_budget() {
+                break;
+            }
             position.sequence = *sequence;
             let mut latest: Option<JobId> = None;
             for id in runs {
@@ -125,7 +130,9 @@ impl Sorting {
                 };
                 let superseded = match latest {
                     Some(by) => Some(Error::SupersededByRun { job: *id, by }),
-                    None => other_run(store, &filter, &job, &row.what)?.or_else(|| self.newest.newer_than(&job)),
+                    None => other_run(store, &filter, &job, &row.what)?
+                        .or_else(|| self.newest.newer_than(&job, &row.what))
+                        .or(undo.reason_to_skip(&job)?),
                 };
                 latest = latest.or(Some(*id));
                 jobs.push(Candidate {
@@ -135,7 +142,8 @@ impl Sorting {
                 });
             }
         }
-        let next = (self.by_rank.peek().is_some() || self.jobs.len() > most).then_some(position);
+        let has_more = (self.jobs.last_key_value()).is_some_and(|(last, _)| *last > position.sequence);
+        let next = (self.by_rank.peek().is_some() || has_more).then_some(position);
         Ok(Some(Page { jobs, next }))
     }
 
@@ -209,12 +217,18 @@ fn unordered(store: &StateStore, row: &RedriveRow, most: usize, newest_only: boo
         Some(next.map_or(ORDERED, |next| position(next.ended_index, next.sequence)))
     };
     let (filter, mut jobs) = (finished_before_start(row), Vec::with_capacity(found.len()));
+    let mut undo = Undo::new(store, &filter, &row.what);
     for job in found {
+        let position = position(job.changed_index, job.sequence);
         jobs.push(Candidate {
-            position: position(job.changed_index, job.sequence),
-            superseded: other_run(store, &filter, &job, &row.what)?,
+            position,
+            superseded: other_run(store, &filter, &job, &row.what)?.or(undo.reason_to_skip(&job)?),
             job,
         });
+        if undo.has_used_budget() {
+            let next = Some(position);
+            return Ok(Page { jobs, next });
+        }
     }
     Ok(Page { jobs, next })
 }

@@ -1,13 +1,13 @@
 //! Finds the jobs that a bulk replay skips because of a more recent job: a later run of the same job, or a
 //! newer job with the same unique key. It also skips a child whose parent it replays. A redrive with
-//! `skip_superseded` compares unique keys in the same way, and skips the hooks and children that a redriven job replaces.
+//! `skip_superseded` compares unique keys in the same way.
 //!
 //! The result depends only on the history and the replay's stored row, so a new leader reaches the same result.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use muster_core::{JobFilter, JobId, JobRow, JobState, LEVEL_MAX, Origin, Redrive};
+use muster_core::{JobFilter, JobId, JobRow, JobState, Redrive};
 use muster_store::StateStore;
 
 use crate::errors::Error;
@@ -57,10 +57,12 @@ impl Newest {
         }
     }
 
-    /// Returns the reason to skip `job` if another job is the newest with its unique key.
-    pub(super) fn newer_than(&self, job: &JobRow) -> Option<Error> {
+    /// Returns the reason to skip `job` if another job is the newest with its unique key. A newer job does not replace
+    /// the signals that the redrive of an entity restores.
+    pub(super) fn newer_than(&self, job: &JobRow, redrive: &Redrive) -> Option<Error> {
         let (_, by) = *self.0.get(&key_of(job)?)?;
-        (by != job.spec.id).then_some(Error::SupersededByKey { job: job.spec.id, by })
+        let is_entity = job.function.as_ref().is_some_and(|function| function.restart.is_some());
+        (by != job.spec.id && (redrive.replay || !is_entity)).then_some(Error::SupersededByKey { job: job.spec.id, by })
     }
 }
 
@@ -85,20 +87,6 @@ pub(super) fn other_run(
     if let Some(by) = later_run(store, filter, job)? {
         return Ok(Some(Error::SupersededByRun { job: id, by }));
     }
-    if redrive.skip_superseded
-        && let Some(by) = job.spec.parent()
-        && let Some(parent) = store.history_job(by)?
-        && (parent.redriven_as.is_some() || (filter.fits_ended(&parent) && runs_again(&parent, redrive)))
-    {
-        if job.spec.origin == Origin::Cancel {
-            return Ok(Some(Error::SupersededHook { job: id, by }));
-        }
-        // A child that is not detached is never redriven in bulk.
-        let restarted = || parent.redriven(by, 0, 0, LEVEL_MAX).unsettled_children();
-        if job.spec.owning_parent().is_none() && restarted().contains(&id) {
-            return Ok(Some(Error::SupersededChild { job: id, by }));
-        }
-    }
     let parent = job
         .spec
         .parent()
@@ -117,12 +105,6 @@ pub(super) fn other_run(
         later_run(store, filter, &parent)?
     };
     Ok(by.map(|by| Error::SupersededByParent { job: id, by }))
-}
-
-/// Returns false if the redrive skips a matching job, so that its hook and its detached children must still run.
-fn runs_again(job: &JobRow, redrive: &Redrive) -> bool {
-    let is_independent = job.spec.owning_parent().is_none() && job.spec.member().is_none();
-    is_independent && (redrive.keep_steps || !job.may_have_undone_steps())
 }
 
 /// Follows the redrives of `job`, and returns the first that matches `filter`.

@@ -10,9 +10,9 @@ use crate::api::Api;
 use crate::errors::Error;
 
 /// The maximum number of consecutive redrives that a lookup follows.
-const RUNS_MAX: usize = 1_000;
+pub(crate) const RUNS_MAX: usize = 1_000;
 /// The maximum number of descendants whose failure hooks a redrive checks.
-const DESCENDANTS_MAX: usize = 2_000;
+pub(crate) const DESCENDANTS_MAX: usize = 2_000;
 
 /// A job, or the most recent job that has taken its place.
 pub(crate) struct LatestRun {
@@ -20,6 +20,11 @@ pub(crate) struct LatestRun {
     pub(crate) state: JobState,
     /// The job's row, unless it has been removed from the history.
     pub(crate) row: Option<Arc<JobRow>>,
+}
+
+/// Returns whether a job has finished without any worker receiving it.
+pub(crate) fn never_started(job: &JobRow) -> bool {
+    job.state.is_terminal() && job.started_at == 0 && job.past.is_empty()
 }
 
 /// Returns the children of a job that have not succeeded, each with whether the job's end will cancel it.
@@ -132,6 +137,21 @@ impl Api {
         unfinished.map_or(Ok(()), |hook| Err(Error::HookUnfinished { job, hook }))
     }
 
+    /// Returns false if the job and all of its redrives have finished without starting.
+    async fn may_have_run(&self, tenant: TenantId, mut id: JobId, deadline: Instant) -> Result<bool, Error> {
+        for _ in 0..RUNS_MAX {
+            match self.find(tenant, id, deadline).await {
+                Ok(run) if never_started(&run) => match run.redriven_as {
+                    Some(later) => id = later,
+                    None => return Ok(false),
+                },
+                Ok(_) | Err(Error::JobNotFound(_)) => break,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(true)
+    }
+
     /// Gives a new child the steps of `former`, the child that its step had before the parent was redriven.
     pub(crate) async fn inherit_from_former_child(
         &self,
@@ -140,11 +160,18 @@ impl Api {
         child: &mut JobSpec,
         deadline: Instant,
     ) -> Result<(), Error> {
-        if let Some(row) = self
+        if let Some(mut row) = self
             .latest_run(tenant, former, deadline)
             .await?
             .and_then(|latest| latest.row)
         {
+            // A hook that never ran has undone no steps.
+            if row.has_enqueued_failure_hook()
+                && !self.may_have_run(tenant, row.spec.id.failure_hook(), deadline).await?
+                && let Some(extras) = &mut Arc::make_mut(&mut Arc::make_mut(&mut row).spec).extras
+            {
+                extras.on_failure = None;
+            }
             child.inherit_from_child(&row, self.raft().read(Core::level));
         }
         self.settle_children(tenant, child, deadline).await
