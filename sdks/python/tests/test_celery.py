@@ -77,6 +77,16 @@ def test_busy_worker_leaves_a_shared_limit_to_another_tenant(cluster, site, queu
     assert [(job.state, job.attempts) for job in finished] == [("succeeded", 1)] * 4
 
 
+def test_task_that_waits_for_its_rate_limit_releases_a_shared_limit(cluster, site, queue, tmp_path):
+    cluster.cli("limit", "set", "queue", queue, "--concurrency", "2", "--shared")
+    (tmp_path / "release").touch()
+    results = [site.hourly.apply_async((str(tmp_path), str(number)), queue=queue) for number in range(4)]
+    with site.worker("--queues", queue, "--concurrency=4"):
+        expected = ["succeeded"] + ["scheduled"] * 3
+        eventually(lambda: sorted((site.handle(each).get().state for each in results), reverse=True) == expected)
+    assert len(runs(tmp_path / "runs")) == 1
+
+
 def test_success_is_reported_once(site, queue):
     (site.directory / "calls").unlink(missing_ok=True)
     with site.worker("--queues", queue, "--concurrency=1", "--include=celery_call_log") as worker:

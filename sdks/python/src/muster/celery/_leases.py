@@ -119,6 +119,10 @@ class Lease:
         error = job_error(error_class, self.codec.encrypt_text(message))
         self._finish(pb.AttemptReport(snoozed=pb.Snoozed(error=error)))
 
+    def postpone(self, seconds: float) -> None:
+        """Hands the job back, to run after a delay."""
+        self._finish(pb.AttemptReport(snoozed=pb.Snoozed(delay=check.duration("delay", seconds))))
+
     def cancel(self) -> None:
         self._finish(pb.AttemptReport(cancelled=pb.AttemptCancelled()))
 
