@@ -5,12 +5,13 @@ The only exception is a family of jobs in which a hook is waiting: then its hook
 
 import os
 import random
+import subprocess
 from collections import Counter
 
 import muster
 from harness import WorkerProcess
 from muster_harness import TIMEOUT, Cluster, eventually
-from undo_app import entity, leaf, prepare
+from undo_app import entity, hook, leaf, prepare
 
 TENANTS = 16
 ITEMS = 6
@@ -41,9 +42,15 @@ class Workload:
     def unique(self, name):
         unique = muster.Unique(name, on_conflict=self.rng.choice(["replace", "debounce", "supersede"]))
         revisions = [f"{name}.{number}" for number in range(self.rng.randint(1, 3))]
+        if self.rng.random() < 0.5:
+            # Only the newest job is restored, so the hook of this one must run.
+            self.client.enqueue(leaf.using(unique=unique, on_cancel=hook.prepare(name)).prepare(name)).cancel()
+            hooks = [f"{name}:hook"]
+        else:
+            hooks = []
         for revision in revisions:
             self.client.enqueue(leaf.using(unique=unique).prepare(revision))
-        return revisions[-1:]
+        return hooks + revisions[-1:]
 
     def entity(self, name):
         signals = [f"{name}.{number}" for number in range(self.rng.randint(1, 3))]
@@ -87,7 +94,7 @@ class Workload:
             own = Counter(effect for effect in effects if effect.startswith(item))
             hooks = Counter({effect: 1 for effect in own if effect.endswith(":hook")})
             replaced = [name.removesuffix(":hook") + suffix for name in hooks for suffix in ("", ":after")]
-            if hooks:
+            if hooks.keys() - set(expected):
                 assert own <= Counter(expected) - Counter(replaced) + hooks
             else:
                 assert own == Counter(expected)
@@ -121,3 +128,12 @@ def test_undo_restores_generated_workloads(tmp_path):
     effects = (tmp_path / "effects").read_text().splitlines()
     for workload in workloads:
         workload.check(effects)
+
+
+def test_other_redrives_warn_of_an_on_cancel_job(tmp_path):
+    with Cluster(tmp_path, 1) as cluster:
+        job = muster.Client(address=cluster.address).enqueue(leaf.using(on_cancel=hook.prepare("a")).prepare("a"))
+        job.cancel()
+        for selection in [job.id], ["--state", "cancelled"]:
+            command = [cluster.binary, "job", "redrive", *selection, "--address", cluster.address]
+            assert "on_cancel job" in subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT).stderr

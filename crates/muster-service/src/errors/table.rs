@@ -220,10 +220,10 @@ errors! {
             ("job {by} also matches the filter, and its replay creates its child {job} again")
             facts(job = job, by = by);
         SupersededHook { job: JobId, by: JobId } =>
-            ("job {job} is the hook of job {by}, which runs again")
+            ("job {job} is a hook of job {by} or of its descendant, and that job has been redriven")
             facts(job = job, by = by);
         SupersededChild { job: JobId, by: JobId } =>
-            ("the redrive of job {by} starts its child {job} again")
+            ("the redrive of job {by} starts its descendant {job} again")
             facts(job = job, by = by);
         SupersededEarlier { job: JobId } =>
             ("a newer job with its unique key cancelled job {job}; to run it anyway, redrive it by id")

@@ -13,8 +13,9 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use muster_core::{
-    BLOB_WAIT_MAX, Blob, Command, Core, DeadCommand, Encoding, Feature, JobId, JobRow, JobSpec, LogIndex, Name,
-    NewPayload, Payload, RedriveId, RedriveRow, RedriveStep, Refusal, Reply, Seen, Skipped, Step, TenantId,
+    BLOB_WAIT_MAX, Blob, Command, Core, DeadCommand, Encoding, Feature, JobId, JobRow, JobSpec, JobState, LogIndex,
+    Name, NewPayload, Payload, RedriveId, RedriveRow, RedriveStep, Refusal, Reply, SUPERSEDED, Seen, Skipped, Step,
+    TenantId,
 };
 use muster_raft::{ProposeError, blocking};
 use tokio::time::{Instant, Sleep};
@@ -294,7 +295,8 @@ impl Api {
             if spec.is_ok() && undo::needs_keep_steps(&job, &row.what) {
                 spec = Err(Error::FailureHandled(job.spec.id));
             }
-            if row.what.skip_superseded && undo::was_superseded(&job) {
+            let was_superseded = job.error.as_ref().is_some_and(|error| &*error.class == SUPERSEDED);
+            if row.what.skip_superseded && job.state == JobState::Cancelled && was_superseded {
                 spec = Err(Error::SupersededEarlier { job: job.spec.id });
             }
             bytes += spec.as_ref().map_or(0, cost);

@@ -5,20 +5,20 @@
 //! order. The leader sorts those jobs with one scan of the history; a new leader sorts them again and continues from [`RedriveRow::seen`].
 //!
 //! A replay or a redrive with `skip_superseded` also visits the jobs with a unique key in the second pass, so that it
-//! compares a bounded set of keys at a time.
+//! compares a bounded set of keys at a time. The latter does the same with the jobs that have a parent.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use muster_core::{JobFilter, JobId, JobRow, RedriveRow, Seen};
+use muster_core::{JobFilter, JobId, JobRow, Redrive, RedriveRow, Seen};
 use muster_store::{HistoryCursor, StateStore};
 
 use super::recent::Recent;
 use super::sorter::Sorter;
 use super::superseded::{Key, Newest, Recency, key_of, other_run, recency_of, with_redriven};
-use super::undo::Undo;
+use super::undo::{Undo, Verdict};
 use crate::errors::Error;
 use crate::services::jobs::list::HISTORY_BUDGET;
 
@@ -96,7 +96,7 @@ impl Sorting {
         if !self.is_scanned {
             let compared = with_redriven(&filter, &row.what);
             let (found, next) = store.history_list(row.tenant, &compared, self.cursor, READ_MIN, HISTORY_BUDGET)?;
-            for job in found.iter().filter(|job| is_sorted(job, newest_only)) {
+            for job in found.iter().filter(|job| is_sorted(job, &row.what, newest_only)) {
                 let unique = key_of(job).filter(|_| newest_only).map(|key| (key, recency_of(job)));
                 self.insert(dir, job.first_sequence(), job.spec.id, unique)
                     .map_err(failed)?;
@@ -116,30 +116,37 @@ impl Sorting {
             return Ok(None);
         }
         let (mut jobs, mut position) = (Vec::new(), row.seen);
-        let mut undo = Undo::new(store, &filter, &row.what);
-        for (sequence, runs) in self.jobs.iter().take(most) {
-            if undo.has_used_budget() {
-                break;
-            }
-            position.sequence = *sequence;
+        let mut undo = Undo::new(store, &row.what);
+        'part: for (&sequence, runs) in self.jobs.iter().take(most) {
             let mut latest: Option<JobId> = None;
             for id in runs {
                 // The job may have been deleted or redriven since the scan.
                 let Some(job) = store.history_job(*id)?.filter(|job| filter.fits_ended(job)) else {
                     continue;
                 };
-                let superseded = match latest {
+                let mut superseded = match latest {
                     Some(by) => Some(Error::SupersededByRun { job: *id, by }),
-                    None => other_run(store, &filter, &job, &row.what)?
-                        .or_else(|| self.newest.newer_than(&job, &row.what))
-                        .or(undo.reason_to_skip(&job)?),
+                    None => {
+                        other_run(store, &filter, &job, &row.what)?.or_else(|| self.newest.newer_than(&job, &row.what))
+                    }
                 };
+                if superseded.is_none() {
+                    match undo.decide(&job)? {
+                        Verdict::Redrive => {}
+                        Verdict::Skip(reason) => superseded = Some(reason),
+                        Verdict::NextPart => break 'part,
+                    }
+                }
                 latest = latest.or(Some(*id));
                 jobs.push(Candidate {
-                    position,
+                    position: Seen { sequence, ..position },
                     job,
                     superseded,
                 });
+            }
+            position.sequence = sequence;
+            if undo.has_used_budget() {
+                break;
             }
         }
         let has_more = (self.jobs.last_key_value()).is_some_and(|(last, _)| *last > position.sequence);
@@ -191,8 +198,10 @@ impl Sorting {
 }
 
 /// Returns whether a bulk redrive visits the job in its second pass.
-fn is_sorted(job: &JobRow, newest_only: bool) -> bool {
-    job.spec.ordering.is_some() || (newest_only && job.spec.unique().is_some())
+fn is_sorted(job: &JobRow, redrive: &Redrive, newest_only: bool) -> bool {
+    job.spec.ordering.is_some()
+        || (newest_only && job.spec.unique().is_some())
+        || (redrive.skip_superseded && job.spec.parent().is_some())
 }
 
 /// Reads the next jobs of a bulk redrive's first pass, newest first.
@@ -208,7 +217,7 @@ fn unordered(store: &StateStore, row: &RedriveRow, most: usize, newest_only: boo
         most.max(READ_MIN),
         HISTORY_BUDGET,
     )?;
-    found.retain(|job| !is_sorted(job, newest_only));
+    found.retain(|job| !is_sorted(job, &row.what, newest_only));
     let position = |ended_index, sequence| Seen { ended_index, sequence };
     let next = if found.len() > most {
         found.truncate(most);
@@ -217,13 +226,20 @@ fn unordered(store: &StateStore, row: &RedriveRow, most: usize, newest_only: boo
         Some(next.map_or(ORDERED, |next| position(next.ended_index, next.sequence)))
     };
     let (filter, mut jobs) = (finished_before_start(row), Vec::with_capacity(found.len()));
-    let mut undo = Undo::new(store, &filter, &row.what);
+    let mut undo = Undo::new(store, &row.what);
     for job in found {
         let position = position(job.changed_index, job.sequence);
+        let mut superseded = other_run(store, &filter, &job, &row.what)?;
+        // The jobs of this pass have no parent on which the verdict could depend.
+        if superseded.is_none()
+            && let Verdict::Skip(reason) = undo.decide(&job)?
+        {
+            superseded = Some(reason);
+        }
         jobs.push(Candidate {
             position,
-            superseded: other_run(store, &filter, &job, &row.what)?.or(undo.reason_to_skip(&job)?),
             job,
+            superseded,
         });
         if undo.has_used_budget() {
             let next = Some(position);

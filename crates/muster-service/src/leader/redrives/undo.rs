@@ -3,12 +3,12 @@
 //! A job and the descendants that its redrive starts again form a *family*. If no hook has acted on the cancellation of
 //! any member, the family is restored and its hooks are skipped. Otherwise, the family is skipped and its hooks run.
 //!
-//! The result depends only on the history and the redrive's stored row, so a new leader reaches the same result.
+//! Hooks and children are visited after their original parents, so the history shows whether those were restored.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::sync::Arc;
 
-use muster_core::{JobFilter, JobId, JobRow, JobState, LEVEL_MAX, Origin, Redrive, SUPERSEDED};
+use muster_core::{JobId, JobRow, JobState, LEVEL_MAX, Origin, Redrive};
 use muster_store::{Result, StateStore};
 
 use crate::errors::Error;
@@ -16,6 +16,13 @@ use crate::services::jobs::lineage::{DESCENDANTS_MAX, RUNS_MAX, never_started};
 
 /// The number of lookups after which a part of the redrive takes no further jobs.
 const LOOKUPS_MAX: usize = 4_000;
+
+pub(super) enum Verdict {
+    Redrive,
+    Skip(Error),
+    /// The result depends on a job that the current part has yet to redrive.
+    NextPart,
+}
 
 /// The job whose redrive replaces another job.
 struct Owner {
@@ -27,21 +34,19 @@ struct Owner {
 /// The decisions for one part of a redrive. All methods block on the disk.
 pub(super) struct Undo<'a> {
     store: &'a StateStore,
-    filter: &'a JobFilter,
     redrive: &'a Redrive,
     lookups: usize,
-    /// The result of [`Self::obstacle`] for each job that it has examined.
-    obstacles: HashMap<JobId, Option<Error>>,
+    /// The jobs that this part is going to redrive.
+    selected: HashSet<JobId>,
 }
 
 impl<'a> Undo<'a> {
-    pub(super) fn new(store: &'a StateStore, filter: &'a JobFilter, redrive: &'a Redrive) -> Self {
+    pub(super) fn new(store: &'a StateStore, redrive: &'a Redrive) -> Self {
         Self {
             store,
-            filter,
             redrive,
             lookups: 0,
-            obstacles: HashMap::new(),
+            selected: HashSet::new(),
         }
     }
 
@@ -49,22 +54,45 @@ impl<'a> Undo<'a> {
         self.lookups >= LOOKUPS_MAX
     }
 
-    /// Returns the reason to skip a matching job. There is none unless the redrive has `skip_superseded`.
-    pub(super) fn reason_to_skip(&mut self, job: &JobRow) -> Result<Option<Error>> {
+    /// Decides about a matching job that no newer job supersedes.
+    pub(super) fn decide(&mut self, job: &JobRow) -> Result<Verdict> {
         if !self.redrive.skip_superseded {
-            return Ok(None);
+            return Ok(Verdict::Redrive);
         }
-        if let Some(owner) = self.owner_of(job)?
-            && self.runs_again(Arc::clone(&owner.row))?
-        {
-            let (job, by) = (job.spec.id, owner.row.spec.id);
-            return Ok(Some(if owner.has_hook {
-                Error::SupersededHook { job, by }
-            } else {
-                Error::SupersededChild { job, by }
-            }));
+        let (id, mut owner) = (job.spec.id, self.owner_of(job)?);
+        let is_hook = owner.as_ref().is_some_and(|owner| owner.has_hook);
+        for _ in 0..DESCENDANTS_MAX {
+            let Some(Owner { row, .. }) = owner else { break };
+            let by = row.spec.id;
+            let is_selected = self.selected.contains(&by);
+            // A child that belongs to its parent is skipped in any case, so it need not wait for the result.
+            if row.redriven_as.is_some() || (is_selected && job.spec.owning_parent().is_some()) {
+                return Ok(Verdict::Skip(if is_hook {
+                    Error::SupersededHook { job: id, by }
+                } else {
+                    Error::SupersededChild { job: id, by }
+                }));
+            }
+            if is_selected {
+                return Ok(Verdict::NextPart);
+            }
+            owner = self.owner_of(&row)?.filter(|owner| !owner.has_hook);
         }
-        self.obstacle(job)
+        // The redrive skips the other children, which belong to their parent.
+        if job.spec.owning_parent().is_none() {
+            if let Some(obstacle) = self.obstacle(job)? {
+                return Ok(Verdict::Skip(obstacle));
+            }
+            // A redriven parent follows the detached children that it has adopted, and must adopt their redrives.
+            if restarted_children(job)
+                .iter()
+                .any(|child| self.selected.contains(child))
+            {
+                return Ok(Verdict::NextPart);
+            }
+            self.selected.insert(id);
+        }
+        Ok(Verdict::Redrive)
     }
 
     fn finished(&mut self, id: Option<JobId>) -> Result<Option<Arc<JobRow>>> {
@@ -99,34 +127,11 @@ impl<'a> Undo<'a> {
         Ok(is_restarted.then_some(Owner { row, has_hook: false }))
     }
 
-    /// Returns whether the job or one of its ancestors has been redriven, or will be by this redrive.
-    fn runs_again(&mut self, mut job: Arc<JobRow>) -> Result<bool> {
-        for _ in 0..DESCENDANTS_MAX {
-            if job.redriven_as.is_some() || self.restores(&job)? {
-                return Ok(true);
-            }
-            match self.owner_of(&job)? {
-                Some(owner) if !owner.has_hook => job = owner.row,
-                _ => break,
-            }
-        }
-        Ok(false)
-    }
-
-    fn restores(&mut self, job: &JobRow) -> Result<bool> {
-        let is_independent = job.spec.owning_parent().is_none() && job.spec.member().is_none();
-        let is_skipped = needs_keep_steps(job, self.redrive) || was_superseded(job);
-        Ok(is_independent && !is_skipped && self.filter.fits_ended(job) && self.obstacle(job)?.is_none())
-    }
-
     /// Returns the reason not to restore the family of a cancelled job.
     fn obstacle(&mut self, job: &JobRow) -> Result<Option<Error>> {
         let id = job.spec.id;
         if self.redrive.keep_steps || job.state != JobState::Cancelled {
             return Ok(None);
-        }
-        if let Some(known) = self.obstacles.get(&id) {
-            return Ok(known.clone());
         }
         let (mut hook, mut children, mut examined) = (self.acting_hook(job)?, restarted_children(job), 0);
         while hook.is_none() && examined < DESCENDANTS_MAX && !children.is_empty() {
@@ -141,15 +146,13 @@ impl<'a> Undo<'a> {
                 children.extend(restarted_children(&child));
             }
         }
-        let obstacle = match hook {
+        Ok(match hook {
             Some(hook) => Some(Error::CancellationHandled { job: id, hook }),
             None => (!children.is_empty()).then_some(Error::HooksUnchecked {
                 job: id,
                 max: DESCENDANTS_MAX,
             }),
-        };
-        self.obstacles.insert(id, obstacle.clone());
-        Ok(obstacle)
+        })
     }
 
     /// Returns the run of a cancelled job's hook that has started or may still start. A run that is not in the history
@@ -167,11 +170,6 @@ impl<'a> Undo<'a> {
         }
         Ok(hook)
     }
-}
-
-/// Returns whether a newer job with the same unique key has cancelled the job.
-pub(super) fn was_superseded(job: &JobRow) -> bool {
-    job.state == JobState::Cancelled && job.error.as_ref().is_some_and(|error| &*error.class == SUPERSEDED)
 }
 
 /// Returns whether a bulk redrive skips the job because its failure hook may have undone its steps. [`Undo`] makes
