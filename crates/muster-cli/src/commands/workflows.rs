@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use clap::Subcommand;
-use muster_client::{JobId, Need, Workflow, WorkflowCondition};
+use muster_client::{JobId, JobState, Need, Workflow, WorkflowCondition};
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::commands::jobs::enqueue::{EnqueueArgs, template};
+use crate::commands::jobs::redrive::warn_of_cleanup;
 use crate::commands::{Run, watch_token};
 use crate::failure::Failure;
 use crate::input::options_file::{Key, Options, Source, in_file_terms, scalar};
@@ -184,11 +185,18 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 .text(json!({ "id": id, "cancelled": cancelled, "running": running }), &text);
         }
         Verb::Retry { id } => {
+            // The warnings are optional, so a failure of this call does not matter.
+            let members = client.workflow(id).await.map(|workflow| workflow.members);
             let jobs = client.retry_workflow(id).await;
             let jobs = jobs.map_err(|error| {
                 let advice = "check `muster workflow get` before you retry";
                 Failure::new(format!("retry workflow {id}"), error).if_unknown(advice)
             })?;
+            let interrupted = (members.iter().flatten())
+                .filter(|member| member.state == Some(JobState::Cancelled) && member.started_at.is_some());
+            for job in interrupted.filter_map(|member| member.job.parse().ok()) {
+                warn_of_cleanup(run, job).await;
+            }
             let text = format!("{} job(s) will run again", human::count(jobs.into()));
             run.output.text(json!({ "id": id, "jobs": jobs }), &text);
         }

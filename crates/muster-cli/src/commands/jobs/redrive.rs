@@ -43,9 +43,23 @@ async fn by_id(run: &Run, id: JobId, which: &Dead) -> Result<(), Failure> {
                 .remark("--from-step does not change an earlier redrive; to start another, pass an unused --new-id");
         }
         run.output.remark("the job was already redriven as:");
+    } else if from_step.is_none() && !which.keep_steps {
+        warn_of_cleanup(run, id).await;
     }
     run.output.text(jobs::enqueued(&enqueued), &enqueued.id.to_string());
     Ok(())
+}
+
+/// Warns if a job that runs again has enqueued its `on_cancel` job, which may have undone the steps that it now skips.
+pub(crate) async fn warn_of_cleanup(run: &Run, id: JobId) {
+    // The warning is optional, so a failure of this call does not matter.
+    if let Ok(job) = run.client.get(id).await
+        && let Some(hook) = job.on_cancel.filter(|_| job.state == JobState::Cancelled)
+    {
+        run.output.remark(&format!(
+            "warning: job {id} runs again with its completed steps, although its on_cancel job {hook} may have undone its work"
+        ));
+    }
 }
 
 /// Starts a redrive of the jobs that match the filter, and waits for the result. Unlike `muster dead redrive`, it gives
@@ -63,6 +77,11 @@ async fn by_filter(run: &Run, which: Dead) -> Result<(), Failure> {
             await_stopping_jobs(run, &jobs, tenants).await?;
         }
         warn_of_later_cancellations(run, &jobs, tenants).await?;
+    } else if jobs.states.contains(&JobState::Cancelled) {
+        run.output.remark(
+            "warning: without --ended-after, jobs are redriven even if their on_cancel job has run or a newer job has \
+             replaced them",
+        );
     }
     let named = ListJobs {
         queue: jobs.queue.clone(),
