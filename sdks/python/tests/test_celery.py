@@ -82,8 +82,10 @@ def test_task_that_waits_for_its_rate_limit_releases_a_shared_limit(cluster, sit
     (tmp_path / "release").touch()
     results = [site.hourly.apply_async((str(tmp_path), str(number)), queue=queue) for number in range(4)]
     with site.worker("--queues", queue, "--concurrency=4"):
-        expected = ["succeeded"] + ["scheduled"] * 3
-        eventually(lambda: sorted((site.handle(each).get().state for each in results), reverse=True) == expected)
+        eventually((tmp_path / "runs").exists)
+        assert site.add.apply_async((1, 2), queue=queue).get(**WAIT) == 3
+        expected = ["available"] * 3 + ["succeeded"]
+        eventually(lambda: sorted(site.handle(each).get().state for each in results) == expected)
     assert len(runs(tmp_path / "runs")) == 1
 
 

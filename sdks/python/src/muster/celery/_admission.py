@@ -3,24 +3,20 @@
 Celery receives a healthy job immediately. A *suspect*, whose earlier attempt was lost with its worker or process, waits
 for a free slot in the pool and for its task's rate limit, and its start is confirmed to the cluster before Celery
 decodes it. A job that holds a shared limit also waits for a free slot, so that it can still be handed back, and
-is postponed instead of waiting for its task's rate limit.
+is handed back instead of waiting for its task's rate limit.
 """
 
 from __future__ import annotations
 
 import collections
-import time
 from collections.abc import Callable
 from typing import Any
 
-from .._frameworks import kind_of
 from .._prefetch import SHARED_WAIT_SECONDS
 from ._leases import Fetcher, Lease
 
 # Celery does not signal that a task has received its rate-limit token.
 _TOKEN_POLL_SECONDS = 0.1
-# The longest line of postponed jobs, which limits the effect of a rate limit that has since been raised.
-_LINE_SECONDS_MAX = 600
 
 
 class Admission:
@@ -35,15 +31,13 @@ class Admission:
     ) -> None:
         self._fetcher = fetcher
         self._worker = worker
-        self._names = {kind_of(name): name for name in worker.app.tasks}
+        self._names = fetcher.kinds.names
         self._timer_is_set = False
         self._post = post
         self._deliver = deliver
         self._waiting: collections.deque[Lease] = collections.deque()
         self._confirming: set[Lease] = set()
         self._admitted: set[Lease] = set()
-        #: By kind, the time at which the last postponed job returns.
-        self._line_ends: dict[str, float] = {}
 
     def add(self, lease: Lease) -> None:
         self._waiting.append(lease)
@@ -61,10 +55,10 @@ class Admission:
         limited: set[str] = set()
         while self._waiting:
             lease = self._waiting[0]
-            # Other jobs of the kind join the line too, or they would take every token.
-            is_in_line = lease.job.holds_shared_limit or self._line_ends.get(lease.job.kind, 0) > time.monotonic()
-            if is_in_line and not lease.has_turn:
-                self._postpone_if_limited(lease, sum(other.job.kind == lease.job.kind for other in deferred))
+            # The other jobs of a paced kind would otherwise take every token.
+            is_paced = lease.job.holds_shared_limit or self._fetcher.kinds.is_paced(lease.job.kind)
+            if is_paced and not (lease.has_turn or lease.report.done()):
+                self._pace(lease, sum(other.job.kind == lease.job.kind for other in deferred))
             if lease.report.done():
                 self._waiting.popleft()
             elif lease.job.kind in limited or self._must_wait_for_token(lease):
@@ -99,18 +93,16 @@ class Admission:
         """Returns Celery's token bucket if the kind has a rate limit, which remote control can change."""
         return None if self._worker.disable_rate_limits else self._worker.task_buckets.get(self._names.get(kind))
 
-    def _postpone_if_limited(self, lease: Lease, deferred: int) -> None:
-        """Postpones a job whose token is not due soon. Such jobs return one per token, so that most are leased twice."""
-        kind, now = lease.job.kind, time.monotonic()
-        bucket = self._bucket(kind)
-        if bucket is None or lease.report.done():
-            return
-        wait = bucket.expected_time(len(bucket.contents) + deferred + 1)
-        if wait > SHARED_WAIT_SECONDS:
-            in_line = self._line_ends.get(kind, 0) + 1 / bucket.fill_rate - now
-            delay = max(wait, min(in_line, _LINE_SECONDS_MAX))
-            self._line_ends[kind] = now + delay
-            lease.postpone(delay)
+    def _pace(self, lease: Lease, deferred: int) -> None:
+        """Hands a job back if its token is not due soon, and tells the fetcher when the next token is."""
+        bucket = self._bucket(lease.job.kind)
+        if bucket is None:
+            return self._fetcher.kinds.pace(lease.job.kind, 0)
+        tokens = len(bucket.contents) + deferred + 1
+        is_due = bucket.expected_time(tokens) <= SHARED_WAIT_SECONDS
+        self._fetcher.kinds.pace(lease.job.kind, bucket.expected_time(tokens + is_due) - SHARED_WAIT_SECONDS)
+        if not is_due:
+            lease.hand_back()
 
     def _must_wait_for_token(self, lease: Lease) -> bool:
         """A suspect is admitted only when a token is available, and no other job may take that token from it."""

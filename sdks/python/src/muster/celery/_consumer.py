@@ -5,22 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from typing import Any
 
-from celery import Task
 from celery.concurrency import prefork
 
 from .._errors import DecryptionError
-from .._frameworks import kind_of
 from . import _legacy_ping, _message, _outcomes, _revocations
 from ._admission import Admission
 from ._config import Config
+from ._kinds import Kinds, has_custom_strategy
 from ._leases import Fetcher, Lease, Poller
 from ._outages import handling_task
 from ._reconciler import Reconciler, run_outcome_job
 from ._worker_loop import WorkerLoop
-
-
-def _has_custom_strategy(task: Task) -> bool:
-    return bool(task.Strategy != Task.Strategy)
 
 
 class Consumer:
@@ -43,7 +38,7 @@ class Consumer:
             queues,
             prefetch=lambda: qos.prefetch_count,
             pool_size=self._pool_size,
-            custom_kinds={kind_of(name) for name, task in worker.app.tasks.items() if _has_custom_strategy(task)},
+            kinds=Kinds(worker.app.tasks),
             deliver=lambda item: loop.post(lambda: self._receive(item)),
             separate_processes=separate_processes,
         )
@@ -75,7 +70,7 @@ class Consumer:
             message = _outcomes.Message(payload, self._channel, lease, self._config.client._connection)
             _revocations.prepare_check(message)
             task = self._worker.app.tasks.get(message.headers.get("task"))
-            if task is not None and _has_custom_strategy(task):
+            if task is not None and has_custom_strategy(task):
                 self._deliver_to_custom_strategy(message)
             else:
                 with handling_task():

@@ -30,6 +30,7 @@ from .._proto import jobs_pb2
 from .._proto import workers_pb2 as pb
 from ._config import Config
 from ._errors import is_transient
+from ._kinds import Kinds
 from ._message import VERSION
 from ._outages import log
 
@@ -119,10 +120,6 @@ class Lease:
         error = job_error(error_class, self.codec.encrypt_text(message))
         self._finish(pb.AttemptReport(snoozed=pb.Snoozed(error=error)))
 
-    def postpone(self, seconds: float) -> None:
-        """Hands the job back, to run after a delay."""
-        self._finish(pb.AttemptReport(snoozed=pb.Snoozed(delay=check.duration("delay", seconds))))
-
     def cancel(self) -> None:
         self._finish(pb.AttemptReport(cancelled=pb.AttemptCancelled()))
 
@@ -135,7 +132,6 @@ class Lease:
 class Fetcher:
     """Holds up to `prefetch()` leases, or `pool_size()` while it must not prefetch.
 
-    The tasks of `custom_kinds` have their own strategy, and do not count towards the pool's size.
     Passes each new lease, or the error that stopped it, to `deliver`.
     """
 
@@ -145,7 +141,7 @@ class Fetcher:
         queues: Collection[str],
         prefetch: Callable[[], int],
         pool_size: Callable[[], int],
-        custom_kinds: Collection[str],
+        kinds: Kinds,
         deliver: Callable[[Lease | Exception], None],
         separate_processes: bool,
     ) -> None:
@@ -156,7 +152,7 @@ class Fetcher:
         self._prefetch_count = prefetch
         self._prefetch = Prefetch()
         self.pool_size = pool_size
-        self._custom_kinds = custom_kinds
+        self.kinds = kinds
         self._deliver = deliver
         self._exclusive = [pb.ISOLATION_WORKER] if separate_processes else [pb.ISOLATION_WORKER, pb.ISOLATION_PROCESS]
         self._held: dict[Lease, asyncio.Task[None]] = {}
@@ -268,8 +264,9 @@ class Fetcher:
         return await arun(self._connection.call(request, response, wait=wait))
 
     def _request_for_tasks(self, slots: int) -> pb.FetchJobsRequest:
+        kinds, slots = self.kinds.select(slots)
         return pb.FetchJobsRequest(
-            kinds=[pb.WorkerKind(kind="*", min_version=VERSION, max_version=VERSION)],
+            kinds=[pb.WorkerKind(kind=kind, min_version=VERSION, max_version=VERSION) for kind in kinds],
             queues=list(self._queues),
             slots=slots,
             confirms_starts=True,
@@ -282,7 +279,7 @@ class Fetcher:
             # An empty list would select every queue.
             return await asyncio.sleep(_POLL_SECONDS)
         try:
-            self._has_backlog = len(await self.fetch(request)) == slots
+            self._has_backlog = len(await self.fetch(request)) == request.slots
         except ClusterError as error:
             if not is_transient(error):
                 raise
@@ -307,7 +304,7 @@ class Fetcher:
         for lease in leases:
             self._held[lease] = asyncio.create_task(self._hold(lease))
             self._prefetch.on_arrival(lease.job, time.monotonic())
-            lease.custom_strategy = lease.job.kind in self._custom_kinds
+            lease.custom_strategy = lease.job.kind in self.kinds.with_custom_strategy
             if must_start_soon(lease.job) and lease.job.schema_version == VERSION:
                 self._loop.call_later(SHARED_WAIT_SECONDS, lease.withdraw_if_without_turn)
         if self._is_isolating():
@@ -350,7 +347,7 @@ class Fetcher:
         except ClusterError:
             self._has_backlog = False
             return set()
-        self._has_backlog = len(leases) == slots
+        self._has_backlog = len(leases) == request.slots
         if not response.reports:
             self._separate_reports_until = time.monotonic() + _OLD_NODE_SECONDS
         return {index for index, result in enumerate(response.reports) if not result.HasField("error")}
