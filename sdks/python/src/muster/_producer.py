@@ -35,11 +35,13 @@ def enqueue_one(connection: Connection, spec: pb.JobSpec) -> Op[pb.Enqueued]:
     return response.job
 
 
-def enqueue_each(connection: Connection, specs: Sequence[pb.JobSpec]) -> Op[list[pb.Enqueued | ClusterError]]:
-    """Enqueues any number of jobs in chunks. Each job succeeds or fails on its own."""
+def enqueue_each(
+    connection: Connection, specs: Sequence[pb.JobSpec], final: tuple[str, ...] = ()
+) -> Op[list[pb.Enqueued | ClusterError]]:
+    """Enqueues any number of jobs in chunks. Each job succeeds or fails on its own, without a retry for `final`."""
     results: list[pb.Enqueued | ClusterError] = []
     for chunk in chunks(specs):
-        results += yield from enqueue_chunk(connection, chunk, atomic=False)
+        results += yield from enqueue_chunk(connection, chunk, atomic=False, final=final)
         last = results[-1]
         if isinstance(last, ClusterError) and last.code in ("UNAVAILABLE", "DEADLINE_EXCEEDED"):
             # The cluster was unavailable for a whole timeout. Do not wait that long again for each chunk.

@@ -55,6 +55,18 @@ def test_cancelled_and_expired_tasks_fail_their_chords(cluster, site):
     assert len(outcome_jobs(site)) == 3
 
 
+def test_outcome_outlasts_a_full_quota_and_the_deletion_of_its_job(cluster, site):
+    tenant = site.options["tenant"]
+    cancelled, _ = (site.add.apply_async((1, 1), countdown=3_600) for _ in range(2))
+    site.handle(cancelled).cancel()
+    cluster.cli("tenant", "set", tenant, "--jobs-max", "1")
+    with site.worker() as worker:
+        worker.wait_for_log("Cannot pass cancelled")
+        cluster.cli("history", "purge", "--state", "cancelled", "--tenant", tenant)
+        cluster.cli("tenant", "set", tenant, "--jobs-max", "none")
+        assert final_state(cancelled) == "REVOKED"
+
+
 def test_task_that_the_worker_discards_fails_the_chord_of_its_chain(site):
     joined = chord([site.add.s(1, 1).set(expires=0) | site.add.s(1), site.add.s(1, 2)], site.total.s())()
     with site.worker():

@@ -44,7 +44,8 @@ class Consumer:
         )
         self._admission = Admission(self.fetcher, worker, loop.post, self._deliver)
         revocations = _revocations.Revocations(config.client._connection, loop.post)
-        pollers: list[Poller] = [Reconciler(config, queues, self.fetcher), revocations]
+        self._reconciler = Reconciler(config, queues, self.fetcher)
+        pollers: list[Poller] = [self._reconciler, revocations]
         if worker.app.conf.worker_enable_remote_control:
             pollers.append(_legacy_ping.Responder(config, worker, loop.round_trip))
         self.fetcher.start(revocations.read, pollers)
@@ -62,7 +63,7 @@ class Consumer:
             self._admission.add(item)
         elif item.start():
             with handling_task():
-                run_outcome_job(self._config, self._worker, self._channel, item)
+                run_outcome_job(self._config, self._worker, self._channel, item, self._reconciler.copies)
 
     def _deliver(self, lease: Lease) -> None:
         try:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from celery import states
@@ -20,6 +20,7 @@ from kombu.exceptions import KombuError
 from .. import _values as check
 from .._errors import ClusterError, DecodeError, DecryptionError, NotFound
 from .._frameworks import kind_of
+from .._handles import describe
 from .._info import JobInfo
 from .._ops import arun
 from .._options import NewJob
@@ -30,7 +31,7 @@ from . import _message
 from ._config import Config
 from ._continuations import failing_job
 from ._leases import Fetcher, Lease
-from ._outages import log, outlast_outage
+from ._outages import LIMITS, log, outlast_outage
 from ._outcomes import PROCESS_ERRORS
 from ._records import AGE_SECONDS_MAX, AS_OF, PAGE_SIZE, RECORD, Feed
 from ._results import backend_of, error_of, record_failure
@@ -58,6 +59,8 @@ class Reconciler:
         self._caught_up: set[str] = set()
         #: The outcome jobs that are not known to have finished, by the id of the task's job.
         self._pending: dict[str, pb.JobSpec] = {}
+        #: Copies of the jobs whose outcome job was rejected, because retention can delete them in the meantime.
+        self.copies: dict[str, JobInfo] = {}
 
     async def poll(self) -> None:
         for feed in self._feeds:
@@ -82,14 +85,16 @@ class Reconciler:
 
     async def _run_pending(self) -> bool:
         """Enqueues the pending outcome jobs and runs the available ones. Returns whether any ran."""
-        enqueued = await arun(enqueue_each(self._connection, list(self._pending.values())))
+        enqueued = await arun(enqueue_each(self._connection, list(self._pending.values()), final=LIMITS))
         errors = []
         for id, job in zip(list(self._pending), enqueued, strict=True):
             if isinstance(job, ClusterError) and job.reason != "JOB_CONFLICT":
                 errors.append(job)
+                await self._copy(id)
             # A conflict means that a worker with another encryption key has enqueued the job.
             elif isinstance(job, ClusterError) or job.state in (pb.JOB_STATE_SUCCEEDED, *_STATES):
                 del self._pending[id]
+                self.copies.pop(id, None)
         kinds = [workers_pb2.WorkerKind(kind=kind) for kind in sorted({spec.kind for spec in self._pending.values()})]
         request = workers_pb2.FetchJobsRequest(
             kinds=kinds, queues=[RECORD], slots=_SLOTS, wait=check.duration("wait", 0)
@@ -101,6 +106,12 @@ class Reconciler:
         if errors:
             raise errors[0]
         return ran
+
+    async def _copy(self, id: str) -> None:
+        if id not in self.copies:
+            with contextlib.suppress(NotFound):
+                response = await arun(self._connection.call(pb.GetJobRequest(id=id), pb.GetJobResponse))
+                self.copies[id] = describe(self._connection, response.job)
 
 
 def _outcome_job(job: pb.Job) -> NewJob[Any]:
@@ -134,10 +145,16 @@ def _is_recorded(job: JobInfo) -> bool:
     return bool(last and last.outcome == "cancelled")
 
 
-def run_outcome_job(config: Config, worker: Any, channel: Any, lease: Lease) -> None:
+def run_outcome_job(config: Config, worker: Any, channel: Any, lease: Lease, copies: Mapping[str, JobInfo]) -> None:
     """Runs in the worker's main loop, where Celery also records revoked tasks and lost processes."""
     with _reporting(lease), contextlib.suppress(NotFound):
-        job = outlast_outage(config.client._connection, config.client.handle(lease.job.metadata["job"]).get)
+        id = lease.job.metadata["job"]
+        try:
+            job = outlast_outage(config.client._connection, config.client.handle(id).get)
+        except NotFound:
+            if (copy := copies.get(id)) is None:
+                return log.error("Job %s was deleted before its outcome reached the result backend", id)
+            job = copy
         if job._message.redriven_as or _is_recorded(job):
             return
         request = _request_of(job, channel, worker.app.conf.accept_content)
