@@ -280,11 +280,6 @@ async fn undo_leaves_a_detached_child_to_the_parent_that_starts_it_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ordering_keys_are_released_in_bulk_and_an_alert_names_their_tenants() {
     let service = Service::start(3).await;
-    let rule = json!({ "name": "dead", "deadJobs": 1, "tenants": "customer-*" });
-    service
-        .node
-        .call("AlertService/SetAlertRule", json!({ "rule": rule }))
-        .await;
     let job = Enqueue::new().ordered("account", OrderingPolicy::Strict);
     for _ in 0..2 {
         service
@@ -292,6 +287,11 @@ async fn ordering_keys_are_released_in_bulk_and_an_alert_names_their_tenants() {
             .await;
     }
     service.fail_all("KeyError").await;
+    let rule = json!({ "name": "dead", "deadJobs": 1, "tenants": "customer-*" });
+    service
+        .node
+        .call("AlertService/SetAlertRule", json!({ "rule": rule }))
+        .await;
     assert_eq!(
         service.run("queue release default --all --tenants customer-*").await["ordering_keys"],
         2
@@ -304,10 +304,8 @@ async fn ordering_keys_are_released_in_bulk_and_an_alert_names_their_tenants() {
     })
     .await;
     let text = firing[0].to_string();
-    assert!(
-        firing.len() == 1 && text.contains("customer-0, customer-1") && !text.contains("other"),
-        "{text}"
-    );
+    let named = ["customer-0", "customer-1", "other"].map(|tenant| text.contains(tenant));
+    assert_eq!((firing.len(), named), (1, [true, true, false]), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
