@@ -241,13 +241,13 @@ impl<'a> Operator<'a> {
     /// Removes a node from the cluster. Its process must then exit on its own.
     pub(in crate::chaos) async fn remove_member(&self, node: u64) -> ChangeResult {
         self.injector.expect_removal(node);
-        // Do not retry after an unknown outcome, because the removal may have started.
         match self.client.remove_node(node).await {
-            Err(error) if !error.is_unknown() => {
+            Ok(_) => {}
+            Err(error) if error.is_unknown() => self.repeat_removal(node).await,
+            Err(error) => {
                 self.injector.cancel_removal(node);
                 return Err(format!("node {node}: {error}"));
             }
-            _ => {}
         }
         let change = self.wait_for_change(node, "remove").await?;
         if change.is_done() {
@@ -256,6 +256,21 @@ impl<'a> Operator<'a> {
         } else {
             self.injector.cancel_removal(node);
             Err(format!("node {node} stays: {}", change.reason))
+        }
+    }
+
+    /// Requests a removal again unless the cluster has run it. An error proves nothing, because the first request may
+    /// still take effect.
+    async fn repeat_removal(&self, node: u64) {
+        let end = Instant::now() + RETRY_TIMEOUT;
+        let is_ours = |change: &MembershipChange| change.node_id == node && change.change.starts_with("remove");
+        while Instant::now() < end {
+            if let Ok(status) = self.stable_status().await
+                && (status.last_change.as_ref().is_some_and(is_ours) || self.client.remove_node(node).await.is_ok())
+            {
+                return;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
