@@ -83,9 +83,10 @@ describe("crashes", { concurrency: 4 }, () => {
       startWorkers(t, kind, suffix && { ISOLATE: "1" });
       const { state, failOnTimeout, history } = await job.wait(WAIT);
       assert.deepEqual([state, failOnTimeout], ["dead", true]);
+      // Leases can end before the handler starts, for example while its process loads.
+      const started = history.filter(({ end, error }) => end !== "handedBack" && error?.class !== "not_started");
       // A worker reports a blocked process shortly before the timeout, which counts as a failure.
-      const ends = history.map(({ end }) => end).filter((end) => end !== "handedBack");
-      assert.match(ends.join(), /^(timedOut|failed)$/);
+      assert.match(started.map(({ end }) => end).join(), /^(timedOut|failed)$/);
     });
   }
 

@@ -192,6 +192,16 @@ describe("supervisor", { concurrency: 4 }, () => {
     });
   }
 
+  test("failOnTimeout does not count the time for which an isolated process loads", async (t) => {
+    const { finishLoading } = await workWithSlowLoading(t, "strict");
+    const job = await enqueue("strict.isolated", "pid", null, { timeout: "4s", failOnTimeout: true });
+    await until("a lease expires", async () => ends(await job.get()).includes("workerLeft"));
+    finishLoading();
+    const { state, attempts, history } = await job.wait(WAIT);
+    const { error } = history.find(({ end }) => end === "workerLeft");
+    assert.deepEqual([state, attempts, error.class], ["succeeded", 1, "not_started"]);
+  });
+
   test("a suspect runs in the process that was still loading when its previous lease ended", async (t) => {
     const { child, finishLoading } = await workWithSlowLoading(t, "suspect", "suspect.isolated");
     const job = await enqueue("suspect.isolated", "kill", null, { timeout: "4s", maxCrashes: 2 });

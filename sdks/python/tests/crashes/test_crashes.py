@@ -69,6 +69,7 @@ def test_fail_on_timeout_prevents_a_second_attempt(cluster, queue, tmp_path, job
     with WorkerProcess(tmp_path, "-q", queue, target="crash_jobs:app", MUSTER_ADDRESS=cluster.address):
         finished = handle.wait(TIMEOUT)
     assert (finished.state, finished.fail_on_timeout) == ("dead", True)
+    # Leases can end before the handler starts, for example while its process loads.
+    outcomes = [each.outcome for each in finished.history if each.outcome not in ("handed_back", "worker_left")]
     # A worker reports a blocked process shortly before the timeout, which counts as a failure.
-    outcomes = [attempt.outcome for attempt in finished.history if attempt.outcome != "handed_back"]
     assert outcomes in (["timed_out"], ["failed"])
