@@ -137,3 +137,15 @@ def test_other_redrives_warn_of_an_on_cancel_job(tmp_path):
         for selection in [job.id], ["--state", "cancelled"]:
             command = [cluster.binary, "job", "redrive", *selection, "--address", cluster.address]
             assert "on_cancel job" in subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT).stderr
+
+
+def test_workflow_retry_warns_of_an_on_cancel_job(tmp_path):
+    with Cluster(tmp_path, 1) as cluster:
+        client, workflow = muster.Client(address=cluster.address), muster.Workflow()
+        workflow.add("a", leaf.using(on_cancel=hook.prepare("a")).prepare("a"))
+        started = client.run_workflow(workflow)
+        assert cluster.call("WorkerService/FetchJobs", kinds=[{"kind": "leaf"}])["jobs"]
+        started.cancel(grace=0)
+        started.wait(TIMEOUT)
+        command = [cluster.binary, "workflow", "retry", started.id, "--address", cluster.address]
+        assert "on_cancel job" in subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT).stderr
