@@ -76,7 +76,7 @@ impl Reader {
     pub(crate) async fn run(self, mut received: UnboundedReceiver<ReadCall>, stop: CancellationToken) {
         let (mut calls, mut rounds, mut started_at) = (Vec::new(), FuturesUnordered::new(), Instant::now());
         loop {
-            let next = pipeline::next_send(rounds.len(), started_at);
+            let next = pipeline::next_send(rounds.len(), started_at, pipeline::PIPELINE_INTERVAL);
             if !calls.is_empty() && (rounds.is_empty() || next.is_some_and(|at| at <= Instant::now())) {
                 while calls.len() < ROUND_CALLS_MAX
                     && let Ok(call) = received.try_recv()

@@ -34,6 +34,8 @@ const IN_FLIGHT_MEDIUM_MAX: usize = 2;
 /// If a small frame has had no response for this long, commits are slow or the cluster is busy with other clients'
 /// entries, and batching only adds latency. Another frame is then sent, up to the following limit.
 const BATCHING_TIME_MAX: Duration = Duration::from_millis(8);
+/// Under a light load there is little to batch, so the wait is only this long for each job in flight.
+const BATCHING_TIME_PER_JOB: Duration = Duration::from_micros(250);
 const IN_FLIGHT_DELAYED_MAX: usize = 32;
 /// The size from which a frame is not small, however few jobs it has.
 const SMALL_BYTES_MAX: usize = 64 << 10;
@@ -49,8 +51,9 @@ const HEADERS_WAIT: Duration = Duration::from_millis(250);
 /// A batch of jobs that has been sent as one message on the enqueue stream and is awaiting its response.
 struct Frame {
     sent_at: Instant,
-    /// Whether the frame has few jobs and bytes. A large frame is slow because of its own size.
-    is_small: bool,
+    /// The time from which later jobs no longer wait for this frame. `None` for a frame with many jobs or bytes, which
+    /// is slow because of its own size.
+    batches_until: Option<Instant>,
     // The enqueue calls (tickets) in this frame, each with its number of jobs. A ticket is `None` if its deadline has
     // passed since the frame was sent.
     tickets: Vec<(usize, Option<Ticket>)>,
@@ -127,7 +130,7 @@ impl Connection {
     /// Returns true if the stream's in-flight limit allows sending a batch of `jobs` jobs and `bytes` bytes now. The
     /// limit is higher for larger batches.
     pub(super) fn can_send(&self, jobs: usize, bytes: usize) -> bool {
-        let is_delayed = |frame: &Frame| frame.is_small && frame.sent_at.elapsed() >= BATCHING_TIME_MAX;
+        let is_delayed = |frame: &Frame| frame.batches_until.is_some_and(|at| at <= Instant::now());
         let in_flight_max = if jobs >= FRAME_JOBS_MAX || bytes >= FRAME_BYTES_MAX {
             IN_FLIGHT_MAX
         } else if self.in_flight.values().all(is_delayed) {
@@ -140,10 +143,10 @@ impl Connection {
         !self.draining && self.in_flight.len() < in_flight_max
     }
 
-    /// Returns the future time at which [`Self::can_send`] stops waiting for the last frame, if there is one.
+    /// Returns the future time at which [`Self::can_send`] stops waiting for the small frames, if there is one.
     pub(super) fn batches_until(&self) -> Option<Instant> {
-        let (_, last) = self.in_flight.last_key_value()?;
-        Some(last.sent_at + BATCHING_TIME_MAX).filter(|at| last.is_small && *at > Instant::now())
+        let times = self.in_flight.values().filter_map(|frame| frame.batches_until);
+        times.max().filter(|at| *at > Instant::now())
     }
 
     /// Sends the jobs of the given enqueue calls (tickets) as one message. Gives the tickets back if the stream has
@@ -152,6 +155,7 @@ impl Connection {
         let jobs: Vec<_> = tickets.iter().flat_map(Ticket::specs).collect();
         let bytes = tickets.iter().map(Ticket::bytes).sum();
         let is_small = jobs.len() < MEDIUM_JOBS && bytes < SMALL_BYTES_MAX;
+        let batches_until = is_small.then(|| now + batching_time(&jobs, self.in_flight.len() + 1));
         // Make the node respond by the earliest deadline, so that callers receive a definite outcome.
         let left = tickets.iter().map(|ticket| ticket.time_left(now)).min();
         let limit = self.timing.attempt_with(bytes);
@@ -176,7 +180,7 @@ impl Connection {
             self.sequence,
             Frame {
                 sent_at: now,
-                is_small,
+                batches_until,
                 tickets,
             },
         );
@@ -244,6 +248,15 @@ impl Connection {
     }
 }
 
+/// Returns how long later jobs wait for the response to a small frame. `frames` are in flight, including this one.
+fn batching_time(jobs: &[v1::JobSpec], frames: usize) -> Duration {
+    // A node can accept concurrent frames in any order, which matters to jobs that share a key.
+    if (jobs.iter()).any(|job| !job.ordering_key.is_empty() || job.unique.is_some()) {
+        return BATCHING_TIME_MAX;
+    }
+    BATCHING_TIME_MAX.min(BATCHING_TIME_PER_JOB * (frames * jobs.len()) as u32)
+}
+
 /// Returns the error for a stream that the node closed without an error status.
 pub(super) fn stream_ended(address: &str) -> Attempt {
     Attempt::Unanswered(local(
@@ -251,4 +264,27 @@ pub(super) fn stream_ended(address: &str) -> Attempt {
         "CONNECTION_BROKEN",
         format!("{address} closed the stream"),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batching_time_grows_with_the_load_up_to_its_limit() {
+        let time = |jobs, frames| batching_time(&vec![v1::JobSpec::default(); jobs], frames);
+        assert_eq!(time(1, 1), Duration::from_micros(250));
+        assert_eq!(time(4, 2), Duration::from_millis(2));
+        assert_eq!(time(64, 1), BATCHING_TIME_MAX);
+    }
+
+    #[test]
+    fn batching_time_is_not_shortened_after_an_ordered_or_unique_job() {
+        let [mut ordered, mut unique] = <[v1::JobSpec; 2]>::default();
+        ordered.ordering_key = "account".into();
+        unique.unique.get_or_insert_default();
+        for job in [ordered, unique] {
+            assert_eq!(batching_time(&[job], 1), BATCHING_TIME_MAX);
+        }
+    }
 }

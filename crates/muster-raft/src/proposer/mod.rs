@@ -92,6 +92,8 @@ pub(crate) struct Proposer {
     linger_until: Option<Instant>,
     /// The time at which the last group was proposed or forwarded.
     sent_at: Instant,
+    /// The number of jobs, reports and other commands in that group.
+    sent_items: usize,
     link: Option<LeaderLink>,
     links_opened: u64,
     pause_until: Option<Instant>,
@@ -128,6 +130,7 @@ impl Proposer {
             linger: Linger::default(),
             linger_until: None,
             sent_at: Instant::now(),
+            sent_items: 0,
             link: None,
             links_opened: 0,
             pause_until: None,
@@ -272,7 +275,7 @@ impl Proposer {
                     };
                     let memory = self.memory_budget().await;
                     self.entries_in_flight += 1;
-                    self.sent_at = Instant::now();
+                    (self.sent_at, self.sent_items) = (Instant::now(), group.items);
                     self.linger.on_proposed();
                     if !entry::propose(&self.raft, group, stamp, memory, &self.proposed, &self.signals.0).await {
                         return false;
@@ -325,7 +328,7 @@ impl Proposer {
         if (is_flood && jobs) || self.waiting.peek(jobs)?.bytes > SMALL_GROUP_BYTES {
             return None;
         }
-        let next = pipeline::next_send(in_flight, self.sent_at)?;
+        let next = pipeline::next_send(in_flight, self.sent_at, pipeline::interval(in_flight, self.sent_items))?;
         if next > now {
             self.linger_until = Some(next);
         }
@@ -362,12 +365,12 @@ impl Proposer {
                 ));
             }
             let Some(link) = &mut self.link else { return };
+            (self.sent_at, self.sent_items) = (Instant::now(), group.items);
             if let Err(group) = link.send(group) {
                 self.put_back(entry::into_unsent_calls(group));
                 self.pause();
                 return;
             }
-            self.sent_at = Instant::now();
         }
     }
 
