@@ -143,10 +143,10 @@ impl Connection {
         !self.draining && self.in_flight.len() < in_flight_max
     }
 
-    /// Returns the future time at which [`Self::can_send`] stops waiting for the small frames, if there is one.
-    pub(super) fn batches_until(&self) -> Option<Instant> {
+    /// Returns the time at which [`Self::can_send`] stops waiting for the small frames, if it is later than `after`.
+    pub(super) fn batches_until(&self, after: Instant) -> Option<Instant> {
         let times = self.in_flight.values().filter_map(|frame| frame.batches_until);
-        times.max().filter(|at| *at > Instant::now())
+        times.max().filter(|at| *at > after)
     }
 
     /// Sends the jobs of the given enqueue calls (tickets) as one message. Gives the tickets back if the stream has

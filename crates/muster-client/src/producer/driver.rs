@@ -108,10 +108,12 @@ impl Driver {
         let mut arrived = Vec::new();
         let mut open = true;
         while open || self.has_work() {
+            // A wait that ends after `send` has checked it still needs its timer.
+            let checked_at = Instant::now();
             self.send();
             let has_work = self.has_work();
             let batches_until = match &self.link {
-                ConnectionState::Up(connection) if !self.queue.is_empty() => connection.batches_until(),
+                ConnectionState::Up(connection) if !self.queue.is_empty() => connection.batches_until(checked_at),
                 _ => None,
             };
             tokio::select! {
