@@ -10,12 +10,11 @@ use tokio::time::Instant;
 
 /// The longest time for which a stage holds back calls to batch them, unless its pipeline is full.
 pub const PIPELINE_INTERVAL: Duration = Duration::from_millis(8);
-/// The number of requests in flight at which a stage sends no more. It covers responses that take 256 ms.
+/// The number of requests in flight at which a stage sends no more. Filling the pipeline takes 124 to 256 ms.
 pub const PIPELINE_DEPTH: usize = 32;
 
 /// Returns how long to batch calls after a request with `items` jobs, reports and other commands. The interval is
-/// proportional to the estimated number of items in flight, and reaches [`PIPELINE_INTERVAL`] when the pipeline is full
-/// at the latest.
+/// proportional to the estimated number of items in flight, up to [`PIPELINE_INTERVAL`].
 pub(crate) fn interval(in_flight: usize, items: usize) -> Duration {
     let load = (in_flight * items.max(1)).min(PIPELINE_DEPTH);
     PIPELINE_INTERVAL / PIPELINE_DEPTH as u32 * load as u32
