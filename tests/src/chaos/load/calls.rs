@@ -87,8 +87,10 @@ impl Producer {
                 // A node finds an earlier event in its history, so only a concurrent duplicate reaches the log.
                 let client = self.client(&event.call.tenant);
                 let publish = || client.publish(convert::event(event));
-                let (first, second) = tokio::join!(publish(), publish());
-                done(combine_results(vec![first, second]))
+                match tokio::join!(publish(), publish()) {
+                    (Err(first), Err(second)) => Err(if first.is_unknown() { first } else { second }),
+                    _ => Ok(Answer::Done),
+                }
             }
             Action::Signal(new) => {
                 let signal = Signal::new(&*new.name)
@@ -217,14 +219,14 @@ fn done<T>(result: Result<T, Error>) -> Result<Answer, Error> {
     result.map(|_| Answer::Done)
 }
 
-/// Combines the results of an action's parts, such as the jobs of a bulk enqueue. The outcome is unknown if that of any
-/// part is, and a failure if every part was rejected.
-fn combine_results<T>(results: Vec<Result<T, Error>>) -> Result<Vec<Option<T>>, Error> {
+/// Combines the per-job results of a bulk enqueue into one. The outcome is unknown if that of any job is, and a failure
+/// if every job was rejected.
+fn combine_results(results: Vec<Result<Enqueued, Error>>) -> Result<Vec<Option<Enqueued>>, Error> {
     let mut all = Vec::new();
     let mut rejection = None;
     for result in results {
         match result {
-            Ok(part) => all.push(Some(part)),
+            Ok(enqueued) => all.push(Some(enqueued)),
             Err(error) if error.is_unknown() => return Err(error),
             Err(error) => {
                 all.push(None);
