@@ -176,7 +176,7 @@ describe("supervisor", { concurrency: 4 }, () => {
     const blocked = await enqueue("own.isolated", "blockWithSubprocess", null, { timeout: "4s", maxAttempts: 1 });
     await child.printed("subprocess ");
     assert.equal(await result("own", "pid"), shared);
-    assert.deepEqual(ends(await blocked.wait(WAIT)), ["timedOut"]);
+    assert.match(ends(await blocked.wait(WAIT)).join(), /^(handedBack,)*timedOut$/);
     await Promise.all([exits(isolated), exits(pidOf(child, "subprocess"))]);
     assert.notEqual(await result("own.isolated", "pid"), isolated);
   });

@@ -70,6 +70,7 @@ def test_fail_on_timeout_prevents_a_second_attempt(cluster, queue, tmp_path, job
         finished = handle.wait(TIMEOUT)
     assert (finished.state, finished.fail_on_timeout) == ("dead", True)
     # Leases can end before the handler starts, for example while its process loads.
-    outcomes = [each.outcome for each in finished.history if each.outcome not in ("handed_back", "worker_left")]
+    attempts = [attempt for attempt in finished.history if not attempt.error or attempt.error.type != "not_started"]
+    outcomes = [attempt.outcome for attempt in attempts if attempt.outcome != "handed_back"]
     # A worker reports a blocked process shortly before the timeout, which counts as a failure.
     assert outcomes in (["timed_out"], ["failed"])
