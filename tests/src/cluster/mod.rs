@@ -6,9 +6,10 @@ mod newcomer;
 use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use muster_client::{Client, ClusterStatus};
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -413,9 +414,17 @@ impl Cluster {
         }
     }
 
-    /// Freezes a node with SIGSTOP. Its connections stay open.
+    /// Freezes a node with SIGSTOP, and waits until it has stopped. Its connections stay open.
     pub fn pause(&self, id: u64) {
         self.signal(id, "STOP");
+        // The node's other threads keep running until the thread that receives the signal is scheduled.
+        let pid = Pid::from_child(self.process(id).child.as_ref().expect("the node runs"));
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT | WaitIdOptions::NOHANG;
+        let deadline = Instant::now() + START_TIMEOUT;
+        while waitid(WaitId::Pid(pid), options).expect("the node's state").is_none() {
+            assert!(Instant::now() < deadline, "node {id} did not stop after SIGSTOP");
+            std::thread::yield_now();
+        }
     }
 
     /// Resumes a node with SIGCONT.
