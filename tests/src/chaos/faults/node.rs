@@ -131,9 +131,18 @@ async fn power_cut(injector: &Injector, rng: &mut StdRng) -> Effect {
     let disks = ids.filter_map(|id| Some((id, injector.machines.of(id).disk?)));
     let disks: Vec<_> = disks.collect();
     let mut succeeded = true;
-    for (id, disk) in &disks {
+    for (id, _) in &disks {
         injector.expect_down(*id);
-        succeeded &= disk.cut().is_ok();
+    }
+    {
+        // ext4 can report success for a sync that its shutdown discards, so no node may be syncing during the cut.
+        let cluster = injector.cluster();
+        let running = (disks.iter().map(|(id, _)| *id)).filter(|id| cluster.pid(*id).is_some());
+        running.clone().for_each(|id| cluster.pause(id));
+        for (_, disk) in &disks {
+            succeeded &= disk.cut().is_ok();
+        }
+        running.for_each(|id| cluster.resume(id));
     }
     // Leave the processes time to notice the failure. They must not acknowledge any further writes.
     pause_for(rng, 0..300).await;
