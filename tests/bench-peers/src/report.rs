@@ -142,10 +142,12 @@ impl Report {
         };
         let unpaced = self.loads.iter().filter(|load| !matches!(load, Load::Paced(_)));
         let subtitle = format!(
-            "Median of {} {}; {}-byte payloads; servers and clients share {} processors. Each panel has its own scale.",
+            "Median of {} {}; {}-byte payloads; {} ms each way between nodes; servers and clients share {} processors. \
+             Each panel has its own scale.",
             self.rounds,
             if self.rounds == 1 { "round" } else { "rounds" },
             self.payload_bytes,
+            self.peer_delay_ms,
             self.processors
         );
         chart::svg(&subtitle, &unpaced.map(panel).collect::<Vec<_>>())
