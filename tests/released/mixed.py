@@ -14,9 +14,9 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-import make
-from make import NODES, Cluster
+import workloads
 from muster_harness import HttpError
+from release_cluster import NODES, Cluster, running_cluster
 
 # The feature level of the binary under test.
 LEVEL = 6
@@ -201,8 +201,8 @@ class Upgrade:
         # Use the leader first, so that its version validates the requests.
         order = sorted(NODES, key=lambda node: node != leader)
         self.cluster.variables["MUSTER_ADDRESS"] = ",".join(map(self.cluster.url, order))
-        make.automation(self.cluster, name)
-        make.attempts(self.cluster, name)
+        workloads.automation(self.cluster, name)
+        workloads.attempts(self.cluster, name)
         self.cluster.run(f"schedule create {name}.often many --every 2s")
         self.cluster.run(f"job cancel {self.cluster.run('job enqueue nobody')}")
         for node in self.upgraded:
@@ -261,11 +261,11 @@ def main() -> None:
     if len(sys.argv) != 3:
         sys.exit(__doc__)
     old, new = map(os.path.abspath, sys.argv[1:])
-    with make.running_cluster(old, "\n[raft]\nstate_hash_every = 8\n") as cluster, ThreadPoolExecutor(1) as pool:
+    with running_cluster(old, "\n[raft]\nstate_hash_every = 8\n") as cluster, ThreadPoolExecutor(1) as pool:
         config = (cluster.directory / "cluster.toml").read_text()
         (cluster.directory / NEW_CONFIG).write_text(config.replace("[store]\n", '[store]\nresident = "0B"\n'))
-        make.settings(cluster)
-        make.jobs(cluster)
+        workloads.settings(cluster)
+        workloads.jobs(cluster)
         upgrade = Upgrade(cluster, new)
         load = pool.submit(upgrade.load)
         try:

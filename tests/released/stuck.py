@@ -11,9 +11,9 @@ import sys
 import tempfile
 from pathlib import Path
 
-from make import Cluster
 from mixed import require, upgrade_level
 from muster_harness import HttpError
+from release_cluster import Cluster
 
 # Their keys need 137% of the job memory.
 JOBS = 80_000
