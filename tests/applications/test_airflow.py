@@ -44,8 +44,13 @@ def test_dag_finishes_through_a_leader_kill(site: Site) -> None:
         return [run["state"] for run in json.loads(output.splitlines()[-1])]
 
     eventually(lambda: states() == ["success"], timeout=TIMEOUT)
-    jobs = site.cluster.json("job", "list", "--tenant", "shop", "--queue", "default")
-    assert [job["state"] for job in jobs] == ["succeeded"] * 5
+
+    def job_states() -> list[str]:
+        return [job["state"] for job in site.cluster.json("job", "list", "--tenant", "shop", "--queue", "default")]
+
+    # Airflow records a task's success before its Celery task returns.
+    eventually(lambda: "running" not in job_states(), timeout=TIMEOUT)
+    assert job_states() == ["succeeded"] * 5
 
     # These commands use remote control.
     assert "celery@orders" in site.run(*airflow, "celery", "list-workers", "--output=json")
