@@ -17,33 +17,51 @@ import time
 from pathlib import Path
 
 import workloads
-from release_cluster import NODES, running_cluster
+from release_cluster import NODES, Cluster, running_cluster
 
 NOT_DATA = shutil.ignore_patterns("LOG", "LOG.old.*", "*.sock", "ballast")
 
 
+def minor_version(muster: str) -> int:
+    # Releases 0.1 and 0.2 report the same version, but only 0.2 has workflows.
+    has_workflows = subprocess.run([muster, "workflow", "--help"], capture_output=True, check=False).returncode == 0
+    reported = int(subprocess.check_output([muster, "--version"], text=True).split(".")[1])
+    return max(reported, 2 if has_workflows else 1)
+
+
+def store_records(cluster: Cluster, release: int, name: str) -> list[str]:
+    """Runs the workloads of release 0.`release`, and returns the commands that read their records."""
+    commands = []
+    workloads.jobs(cluster)
+    if release >= 2:
+        commands += ["schedule calendar list", "event rule list", "dead groups", *workloads.automation(cluster, name)]
+        workloads.attempts(cluster, name)
+    if release >= 3:
+        commands += workloads.operations(cluster, name)
+    if release >= 4:
+        workloads.durable_functions(cluster, name)
+    if release >= 5:
+        commands += workloads.entities_and_patterns(cluster, name)
+    return commands
+
+
 def main() -> None:
     muster, out = os.path.abspath(sys.argv[1]), Path(sys.argv[2]).absolute()
-    # Releases 0.1 and 0.2 report the same version, but only 0.2 has workflows.
-    is_0_2 = subprocess.run([muster, "workflow", "--help"], capture_output=True, check=False).returncode == 0
-    with running_cluster(muster) as cluster:
+    release = minor_version(muster)
+    with running_cluster(muster, evicts=release >= 4) as cluster:
         work = cluster.directory
         commands = []
-        if is_0_2:
+        if release >= 2:
             cluster.run("history set --keep any=forever")
-            commands += ["schedule calendar list", "event rule list", "dead groups"]
         workloads.settings(cluster)
         for form in ("stopped", "killed"):
             if form == "killed":
                 cluster.set_up()
                 cluster.run("backup create")
-            workloads.jobs(cluster)
-            if is_0_2:
-                commands += workloads.automation(cluster, form)
-                workloads.attempts(cluster, form)
+            commands += store_records(cluster, release, form)
             if form == "stopped":
                 cluster.run("backup create")
-            (workloads.busy_batches if is_0_2 else workloads.busy)(cluster)
+            (workloads.busy_batches if release >= 2 else workloads.busy)(cluster)
             cluster.wait_until(cluster.settled, "the jobs have finished")
             cluster.record(form, commands)
             # Let the log archive, which is written every second, catch up.

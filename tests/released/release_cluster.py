@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import muster_harness
-from muster_harness import free_port, run_cli
+from muster_harness import Process, environment, free_port, run_cli
 
 NODES = (1, 2, 3)
 
@@ -38,10 +38,11 @@ class App(http.server.BaseHTTPRequestHandler):
         """Suppresses the request log."""
 
 
-def config(work: Path, app_port: int) -> str:
+def config(work: Path, app_port: int, evicts: bool) -> str:
     return f"""
 [store]
 flush_interval = "5m"
+{'resident = "0B"' if evicts else ""}
 
 [[server.http_worker]]
 name = "app"
@@ -70,6 +71,15 @@ class Cluster(muster_harness.Cluster):
     def set_up(self) -> None:
         super().set_up()
         self.wait_until(lambda: self.run("tenant list"), "the cluster responds")
+
+    @contextlib.contextmanager
+    def worker(self, kind: str, build: str) -> Iterator[None]:
+        """Runs a worker that completes every job of the kind."""
+        command = [self.binary, "worker", "run", kind, "--build", build, "--", "true"]
+        variables = environment(XDG_CONFIG_HOME=str(self.directory), **self.variables)
+        with Process(command, self.directory / f"worker-{build}.log", env=variables) as process:
+            yield
+            process.stop()
 
     def jobs(self, tenant: str) -> list[dict[str, Any]]:
         listed: list[dict[str, Any]] = json.loads(self.run(f"job list --tenant {tenant} --limit 100000 -o json"))
@@ -101,13 +111,16 @@ class Cluster(muster_harness.Cluster):
 
 
 @contextlib.contextmanager
-def running_cluster(muster: str, tables: str = "") -> Iterator[Cluster]:
-    """Starts a cluster and its application in a temporary directory. `tables` is appended to the configuration."""
+def running_cluster(muster: str, tables: str = "", *, evicts: bool = False) -> Iterator[Cluster]:
+    """Starts a cluster and its application in a temporary directory. `tables` is appended to the configuration.
+
+    With `evicts`, the nodes move every job that they can to disk, which requires release 0.4.
+    """
     app = http.server.ThreadingHTTPServer(("127.0.0.1", free_port()), App)
     threading.Thread(target=app.serve_forever, daemon=True).start()
     with tempfile.TemporaryDirectory() as name:
         work = Path(name)
-        tables = config(work, app.server_port) + tables
+        tables = config(work, app.server_port, evicts) + tables
         cluster = Cluster(work, len(NODES), tables, name="released", listeners=(), binary=muster)
         cluster.variables["MUSTER_TENANT"] = "shop"
         cluster.run("backup keygen backup.key")

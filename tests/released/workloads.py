@@ -1,7 +1,9 @@
 """Workloads that store each release's types of records."""
 
+import base64
 import functools
 import threading
+from typing import Any
 
 from release_cluster import Cluster
 
@@ -133,3 +135,72 @@ def busy_batches(cluster: Cluster) -> None:
         batch = cluster.run(f"batch open --tenant {tenant}")
         for options in ("--queue mail", "--ordering-key k1", "--limit-key stripe:1"):
             cluster.run(f"batch add {batch} many --tenant {tenant} --payloads payloads {options}")
+
+
+def operations(cluster: Cluster, name: str) -> list[str]:
+    """Stores the rollouts, replays, alerts, prices and quotas of 0.3. Returns the commands that read them."""
+    run = cluster.run
+    run(f"job enqueue {name}.report --backoff list:1s,10s,5m --debug --compress --payload", f'"{"text " * 500}"')
+
+    lease = lease_job(cluster, {"kind": f"{name}.charge", "maxAttempts": 1})
+    report(cluster, lease, failed={"error": {"class": "ValueError", "message": "declined", "details": "line 17"}})
+    run(f"job replay {lease['jobId']}")
+
+    rollout(cluster, f"{name}.render")
+
+    run(f"alert set {name} --backlog 0 --kind {name}.report --notify-kind ok")
+    cluster.wait_until(lambda: all(rule["firing"] for rule in cluster.read("alert list")), "the alert fires")
+    run("usage set-prices --currency EUR --million-jobs 0.4 --slot-hour 0.02")
+    run("tenant history-quota shop 1GiB")
+    return ["rollout list", "alert list", "usage prices", "tenant history-quota shop"]
+
+
+def rollout(cluster: Cluster, kind: str) -> None:
+    """Stores a rollout in which both builds have run jobs."""
+    with cluster.worker(kind, "v1"), cluster.worker(kind, "v2"):
+        start = f"rollout start --kind {kind} --build v2 --percent 50 --max-failure-percent 10"
+        cluster.wait_until(lambda: cluster.run(start), "a worker of the new build is connected")
+        for number in range(10):
+            cluster.run(f"job enqueue {kind} --payload {number} --wait")
+
+
+def lease_job(cluster: Cluster, job: dict[str, Any]) -> dict[str, Any]:
+    """Enqueues and leases a job, and returns the fields that identify its lease."""
+    cluster.call("JobService/Enqueue", job=job)
+    leased = cluster.call("WorkerService/FetchJobs", kinds=[{"kind": job["kind"]}])["jobs"][0]
+    return {"jobId": leased["id"], "fence": leased["fence"]}
+
+
+def report(cluster: Cluster, lease: dict[str, Any], **outcome: object) -> None:
+    cluster.call("WorkerService/ReportAttempt", report=lease | outcome)
+
+
+def durable_functions(cluster: Cluster, name: str) -> None:
+    """Stores a job of 0.4 that has every type of step, and is suspended until it receives the signal `approval`."""
+    lease = lease_job(cluster, {"kind": f"{name}.order"})
+    result = base64.b64encode(b'{"charge":17}').decode()
+    cluster.call("WorkerService/KeepStep", step={"name": "charge", "result": result}, **lease)
+    error = {"class": "Timeout", "message": "no response"}
+    cluster.call("WorkerService/KeepStep", step={"name": "notify"}, error=error, **lease)
+    cluster.run(f"job signal {lease['jobId']} address --payload", '"Hauptstraße 1"')
+    waits = [
+        {"name": "ship", "child": {"job": {"kind": "ok"}}},
+        {"name": "print", "child": {"job": {"kind": "nobody"}, "detach": True}},
+        {"name": "paid", "event": {"name": f"{name}.paid", "key": "order-8"}},
+        {"name": "approval", "signal": {"number": 1}},
+    ]
+    cluster.call("WorkerService/OpenSteps", steps=waits, **lease)
+    report(cluster, lease, suspended={"steps": [{"name": "approval", "signalNumber": 1}]})
+
+
+def entities_and_patterns(cluster: Cluster, name: str) -> list[str]:
+    """Stores the entities, failure hooks, shared limits and patterns of 0.5. Returns the commands that read them."""
+    run = cluster.run
+    for amount in (5, 7):
+        run(f"job signal-with-start {name}.account deposit --unique {name}.account-7 --signal-payload {amount}")
+    run("job enqueue gone --on-failure ok --fail-on-timeout")
+    run(f"limit set key {name}:* --tenants * --shared --concurrency 2")
+    run(f"job enqueue ok --limit-key {name}:api")
+    run(f"queue pause {name}.imports --tenants * --note", "provider is down")
+    run(f"kind set {name}.import --tenants * --max-attempts 4 --retain-steps true")
+    return ["tenant patterns"]

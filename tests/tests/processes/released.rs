@@ -8,13 +8,14 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
-use muster_tests::{Cluster, muster};
+use muster_tests::{Cluster, eventually, muster};
 use serde_json::Value;
 
 /// The fields of a listed tenant, queue, kind, limit or held ordering key that must match what an earlier release
 /// recorded. The remaining fields count current activity, and change over time.
-const SETTINGS: [&str; 14] = [
+const SETTINGS: [&str; 16] = [
     "name",
     "names",
     "tenants",
@@ -27,6 +28,8 @@ const SETTINGS: [&str; 14] = [
     "payload_bytes_max",
     "quota",
     "rate",
+    "concurrency",
+    "shared",
     "held_by",
     "ordering_key",
 ];
@@ -108,7 +111,7 @@ async fn compare(cluster: &Cluster, recorded: &Value) {
         let now = cluster.muster(&format!("{line} -o json")).await.json();
         assert_contains(name, &settings(&recorded[name]), &settings(&now));
     }
-    // Compare the record types that were added in 0.2, which are keyed by the command that prints them.
+    // Compare the record types of later releases, which are keyed by the command that prints them.
     for (line, before) in recorded["commands"].as_object().into_iter().flatten() {
         assert_contains(line, before, &cluster.muster(line).await.json());
     }
@@ -130,6 +133,18 @@ fn read_recorded(released: &Path, form: &str) -> Value {
     recorded
 }
 
+/// The data of 0.4 and later releases has jobs that are suspended until they receive the signal `approval`.
+async fn resume_suspended_jobs(cluster: &Cluster, recorded: &Value) {
+    let jobs = recorded["whole"].as_array().unwrap().iter();
+    for job in jobs.filter(|job| job["suspended"] == true) {
+        let (id, kind) = (job["id"].as_str().unwrap(), job["kind"].as_str().unwrap());
+        let signal = format!("job signal --tenant shop {id} approval");
+        cluster.muster(&signal).await.assert_success();
+        let fetch = format!("worker fetch --tenant shop {kind} -o json");
+        assert_eq!(cluster.muster(&fetch).await.json()[0]["id"], id);
+    }
+}
+
 async fn opens(release: &str, form: &str) {
     let mut cluster = Cluster::prepare("");
     let released = unpack(release, &cluster);
@@ -139,25 +154,17 @@ async fn opens(release: &str, form: &str) {
     }
     cluster.start_all();
     cluster.leader().await;
-    compare(&cluster, &read_recorded(&released, form)).await;
-    // Once the current version has written to the old data, the cluster must restart normally and return the same
+    let recorded = read_recorded(&released, form);
+    compare(&cluster, &recorded).await;
+    // Once the current feature level has written to the old data, the cluster must restart normally and return the same
     // results.
+    let upgraded = async || (cluster.muster("cluster upgrade").await.code == Some(0)).then_some(());
+    eventually("the cluster is upgraded", Duration::from_secs(40), upgraded).await;
     cluster.kill_all();
     cluster.start_all();
     cluster.agree().await;
-    compare(&cluster, &read_recorded(&released, form)).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn release_0_1_data_opens_after_clean_shutdown() {
-    opens("0.1", "stopped").await;
-}
-
-/// Opens the data of release 0.1 nodes that were killed, so much of the log has yet to be replayed. The replay must
-/// grant the same leases at the same log positions, or finished jobs would run again.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn release_0_1_data_opens_after_kill() {
-    opens("0.1", "killed").await;
+    compare(&cluster, &recorded).await;
+    resume_suspended_jobs(&cluster, &recorded).await;
 }
 
 async fn restores(release: &str) {
@@ -174,25 +181,36 @@ async fn restores(release: &str) {
     restored.assert_success();
     cluster.start_all();
     cluster.leader().await;
-    compare(&cluster, &read_recorded(&released, "killed")).await;
+    let recorded = read_recorded(&released, "killed");
+    compare(&cluster, &recorded).await;
+    resume_suspended_jobs(&cluster, &recorded).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn release_0_1_backup_can_be_restored() {
-    restores("0.1").await;
+macro_rules! release_tests {
+    ($module:ident, $release:literal) => {
+        mod $module {
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn data_opens_after_clean_shutdown() {
+                super::opens($release, "stopped").await;
+            }
+
+            /// Much of the log has yet to be replayed. The replay must grant the same leases at the same log positions,
+            /// or finished jobs would run again.
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn data_opens_after_kill() {
+                super::opens($release, "killed").await;
+            }
+
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn backup_can_be_restored() {
+                super::restores($release).await;
+            }
+        }
+    };
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn release_0_2_data_opens_after_clean_shutdown() {
-    opens("0.2", "stopped").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn release_0_2_data_opens_after_kill() {
-    opens("0.2", "killed").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn release_0_2_backup_can_be_restored() {
-    restores("0.2").await;
-}
+release_tests!(release_0_1, "0.1");
+release_tests!(release_0_2, "0.2");
+release_tests!(release_0_3, "0.3");
+release_tests!(release_0_4, "0.4");
+release_tests!(release_0_5, "0.5");
