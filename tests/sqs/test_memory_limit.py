@@ -61,7 +61,8 @@ def test_incomplete_requests_are_throttled(tenant, queue):
 
 
 def test_incomplete_requests_do_not_throttle_another_tenant_at_the_same_address(cluster, tenant):
-    body, senders = b"{}".ljust(7 * MIB), [tenant] * 3 + [Tenant(cluster)]
+    # Four requests exceed one share, and two fit into a share in whichever order the node reads them.
+    body, senders = b"{}".ljust(7 * MIB), [tenant, Tenant(cluster)] * 2
     with ExitStack() as stack:
         connections = [stack.enter_context(closing(send_all_but_last_byte(sender, body))) for sender in senders]
         for connection in reversed(connections):
