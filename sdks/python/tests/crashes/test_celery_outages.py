@@ -1,6 +1,7 @@
 """Celery's tasks and producers while the cluster is unavailable for longer than their timeout."""
 
 import contextlib
+import os
 import signal
 
 import pytest
@@ -11,6 +12,13 @@ from celery_site import OLD_QUOTAS, PATIENT, WAIT, Site, runs
 from muster_harness import TIMEOUT, Cluster, eventually
 
 IMPATIENT = {"timeout": 2, "attempt_timeout": 1, "lease": 30}
+
+
+def pause(nodes):
+    for node in nodes:
+        node.send_signal(signal.SIGSTOP)
+        # The threads of a process keep running until one of them has been scheduled to receive the signal.
+        os.waitpid(node.pid, os.WUNTRACED)
 
 
 @contextlib.contextmanager
@@ -46,8 +54,7 @@ def test_outage_neither_duplicates_nor_changes_a_result(cluster, site, tmp_path)
     with site.worker("--concurrency=4", **IMPATIENT) as worker:
         eventually(lambda: len(runs(tmp_path / "runs")) == 4)
         with resuming(stopped := followers(cluster)):
-            for node in stopped:
-                node.send_signal(signal.SIGSTOP)
+            pause(stopped)
             (tmp_path / "release").touch()
             worker.wait_for_log("Cannot fetch jobs", worker.log().count("Cannot fetch jobs") + 2)
         assert [result.get(**WAIT) for result in (chained, returned, retried)] == ["chained", "return", "retry"]
@@ -78,8 +85,7 @@ def test_publish_with_an_unknown_outcome_is_safe_to_repeat(cluster, site, queue)
     options = {"task_id": "order 17", "queue": queue, "countdown": 60}
     eventually(connected)
     with resuming(stopped), pytest.raises(OperationalError, match="may have taken effect") as raised:
-        for node in stopped:
-            node.send_signal(signal.SIGSTOP)
+        pause(stopped)
         impatient.send_task("add", **options)
     assert "not done" not in str(raised.value)
     assert len(site.jobs(site.app.send_task("add", **options))) == 1
