@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use muster_core::LogIndex;
 use muster_failpoint::{Injected, failpoint};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::time::Instant;
@@ -35,6 +36,8 @@ pub(crate) struct Checkpointer;
 pub(crate) struct CheckpointerState {
     context: Arc<Context>,
     pause: Duration,
+    /// The last applied log index when the latest checkpoint started.
+    covered: LogIndex,
     /// The task that is waiting for the next checkpoint or writing it. Only one runs at a time.
     task: Option<OwnedTask>,
 }
@@ -51,6 +54,7 @@ impl Actor for Checkpointer {
     ) -> Result<CheckpointerState, ActorProcessingErr> {
         let pause = context.options.checkpoint.pause_max;
         let mut state = CheckpointerState {
+            covered: last_applied(&context),
             context,
             pause,
             task: None,
@@ -67,9 +71,10 @@ impl Actor for Checkpointer {
     ) -> Result<(), ActorProcessingErr> {
         match message {
             CheckpointerMsg::Due => {
-                let context = Arc::clone(&state.context);
+                let (context, covered) = (Arc::clone(&state.context), state.covered);
+                state.covered = last_applied(&context);
                 state.task = Some(OwnedTask::spawn(async move {
-                    let result = checkpoint(&context).await;
+                    let result = checkpoint(&context, covered).await;
                     let _ = myself.cast(CheckpointerMsg::Written(result));
                 }));
             }
@@ -88,22 +93,22 @@ impl Actor for Checkpointer {
 
 impl CheckpointerState {
     fn pause_until_due(&mut self, myself: ActorRef<CheckpointerMsg>) {
-        let (context, pause) = (Arc::clone(&self.context), self.pause);
+        let (context, pause, covered) = (Arc::clone(&self.context), self.pause, self.covered);
         self.task = Some(OwnedTask::spawn(async move {
-            pause_until_due(&context, pause).await;
+            pause_until_due(&context, pause, covered).await;
             let _ = myself.cast(CheckpointerMsg::Due);
         }));
     }
 }
 
-/// Waits until the next checkpoint is due: until the state has changes to write, and then until `pause` has elapsed or
-/// memory use has grown too much.
-async fn pause_until_due(context: &Context, pause: Duration) {
+/// Waits until the next checkpoint is due: until the node is not idle, and then until `pause` has elapsed or memory use
+/// has grown too much.
+async fn pause_until_due(context: &Context, pause: Duration, covered: LogIndex) {
     let memory_used = || read(context.consensus.as_ref(), |core| core.memory() + core.loaded_memory()).unwrap_or(0);
     let mut applied = context.consensus.applied();
     applied.mark_unchanged();
     let before = memory_used();
-    if is_idle(context) {
+    if is_idle(context, covered) {
         let _ended = applied.changed().await;
     }
     let end = Instant::now() + pause;
@@ -116,13 +121,18 @@ async fn pause_until_due(context: &Context, pause: Duration) {
     }
 }
 
-/// Returns whether the state has no changes for a checkpoint to write.
-fn is_idle(context: &Context) -> bool {
-    read(context.consensus.as_ref(), |core| core.changes_len() == 0).unwrap_or(true)
+fn last_applied(context: &Context) -> LogIndex {
+    *context.consensus.applied().borrow()
 }
 
-async fn checkpoint(context: &Context) -> Result<Checkpointed, String> {
-    if is_idle(context) {
+/// Returns whether a checkpoint would have nothing to write or evict. A checkpoint evicts jobs before it takes the
+/// changed rows, so the jobs of entries after `covered` may have been written without being considered for eviction.
+fn is_idle(context: &Context, covered: LogIndex) -> bool {
+    last_applied(context) == covered && read(context.consensus.as_ref(), |core| core.changes_len() == 0).unwrap_or(true)
+}
+
+async fn checkpoint(context: &Context, covered: LogIndex) -> Result<Checkpointed, String> {
+    if is_idle(context, covered) {
         return Ok(Checkpointed::default());
     }
     failpoint!("checkpoint.due.before", Injected::into_text);
@@ -144,7 +154,24 @@ fn next_pause(options: &CheckpointOptions, pause: Duration, last: Checkpointed) 
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::Ordering;
+
     use super::*;
+    use crate::testing::{eventually, spec, start};
+
+    #[tokio::test(start_paused = true)]
+    async fn entry_applied_during_a_checkpoint_causes_exactly_one_more() {
+        let (node, fake) = start().await;
+        let checkpoints = || fake.checkpoints.load(Ordering::SeqCst);
+        *fake.enqueued_during_checkpoint.lock() = Some(spec(2, "work"));
+        fake.enqueue(spec(1, "work"));
+        eventually("the second checkpoint", || checkpoints() >= 2).await;
+
+        // The clock is paused, so no real time passes.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(checkpoints(), 2);
+        node.shutdown().await;
+    }
 
     #[test]
     fn pause_adapts_to_lock_time() {

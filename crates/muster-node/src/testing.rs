@@ -72,6 +72,8 @@ pub(crate) struct FakeConsensus {
     pub notes: Mutex<Vec<Note>>,
     pub checkpoints: AtomicU64,
     pub checkpoint_fails: AtomicBool,
+    /// A job that is enqueued after the next checkpoint has started, and before it takes the changed rows.
+    pub enqueued_during_checkpoint: Mutex<Option<JobSpec>>,
 }
 
 impl FakeConsensus {
@@ -90,6 +92,7 @@ impl FakeConsensus {
             events_suppressed: AtomicBool::new(false),
             checkpoints: AtomicU64::new(0),
             checkpoint_fails: AtomicBool::new(false),
+            enqueued_during_checkpoint: Mutex::new(None),
         })
     }
 
@@ -207,6 +210,9 @@ impl Consensus for FakeConsensus {
         Box::pin(async move {
             if self.checkpoint_fails.load(Ordering::SeqCst) {
                 return Err("disk full".to_owned());
+            }
+            if let Some(spec) = self.enqueued_during_checkpoint.lock().take() {
+                self.enqueue(spec);
             }
             self.core.lock().1.take_changes();
             self.checkpoints.fetch_add(1, Ordering::SeqCst);
