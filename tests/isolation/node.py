@@ -72,7 +72,7 @@ class Node(Cluster):
         The node's `flush_interval` must not exceed `IDLE_SECONDS`.
         """
         self.wait_until_idle()
-        # Only a checkpoint flushes, and only a change causes a checkpoint.
+        # Only a checkpoint flushes, and an idle node writes no checkpoint.
         checkpoints = self.metric("muster_checkpoint_seconds_count")
         self.run(f"tenant create checkpoint-{checkpoints:.0f}")
         self.wait_until(lambda: self.metric("muster_checkpoint_seconds_count") > checkpoints, "a checkpoint is written")

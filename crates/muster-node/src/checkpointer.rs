@@ -36,7 +36,7 @@ pub(crate) struct Checkpointer;
 pub(crate) struct CheckpointerState {
     context: Arc<Context>,
     pause: Duration,
-    /// The last applied log index when the latest checkpoint started.
+    /// The last applied log index when this actor last started a checkpoint, or 0 before its first one.
     covered: LogIndex,
     /// The task that is waiting for the next checkpoint or writing it. Only one runs at a time.
     task: Option<OwnedTask>,
@@ -54,9 +54,9 @@ impl Actor for Checkpointer {
     ) -> Result<CheckpointerState, ActorProcessingErr> {
         let pause = context.options.checkpoint.pause_max;
         let mut state = CheckpointerState {
-            covered: last_applied(&context),
             context,
             pause,
+            covered: 0,
             task: None,
         };
         state.pause_until_due(myself);
@@ -157,7 +157,23 @@ mod tests {
     use std::sync::atomic::Ordering;
 
     use super::*;
-    use crate::testing::{eventually, spec, start};
+    use crate::consensus::Consensus;
+    use crate::testing::{FakeConsensus, eventually, options, spec, start};
+    use crate::{HandlerRegistry, Node, NodeHub};
+
+    #[tokio::test(start_paused = true)]
+    async fn restored_state_gets_a_checkpoint_without_a_new_entry() {
+        let hub = NodeHub::new();
+        let fake = FakeConsensus::new(Arc::clone(&hub));
+        fake.enqueue(spec(1, "work"));
+        fake.checkpoint().await.unwrap();
+
+        let consensus = Arc::clone(&fake);
+        let node = Node::start_with(options(), consensus, None, hub, HandlerRegistry::default());
+        let node = node.await.unwrap();
+        eventually("a checkpoint", || fake.checkpoints.load(Ordering::SeqCst) == 2).await;
+        node.shutdown().await;
+    }
 
     #[tokio::test(start_paused = true)]
     async fn entry_applied_during_a_checkpoint_causes_exactly_one_more() {
