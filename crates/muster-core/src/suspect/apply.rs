@@ -38,10 +38,10 @@ impl Core {
     }
 
     /// Removes the confirmation of a finishing attempt of a job with `fail_on_timeout`, so that it does not make the job a
-    /// suspect. A crash of the handler's process marks the job again.
+    /// suspect. A job that has crashed before remains one.
     pub(crate) fn forget_confirmation(&mut self, number: JobRef) {
         let job = &mut self.jobs[number];
-        if job.suspect().is_some_and(|suspect| !suspect.worker_lost) && !job.is_unconfirmed() {
+        if job.crashes == 0 && job.suspect().is_some_and(|suspect| !suspect.worker_lost) {
             job.rare().suspect = None;
         }
     }

@@ -316,3 +316,17 @@ fn confirmation_for_fail_on_timeout_makes_no_suspect_and_restarts_the_timeout() 
     bed.end(1, process_crashed());
     assert_eq!((bed.state(1), bed.row(1).crashes), (Some(JobState::Running), 1));
 }
+
+#[test]
+fn suspect_with_fail_on_timeout_stays_isolated_after_an_attempt_without_a_crash() {
+    let mut bed = Harness::new();
+    let mut spec = job(1);
+    (spec.options.fail_on_timeout, spec.options.max_crashes) = (true, 2);
+    connect(&mut bed, 1, true);
+    bed.enqueue(spec);
+    for outcome in [process_crashed(), AttemptOutcome::Preempted] {
+        confirm(&mut bed, 1);
+        bed.end(1, outcome);
+        assert_eq!(precautions(&bed, 1), [Some(Precaution::OwnProcess)]);
+    }
+}
