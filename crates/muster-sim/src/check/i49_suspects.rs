@@ -89,11 +89,15 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 
 /// Checks that a suspect's lease requests isolation exactly for the job's last permitted crash. Jobs whose payload was
 /// replaced are excluded, because a replacement can change their limit and their count.
+///
+/// A job with `fail_on_timeout` confirms its start even if it is no suspect. The log does not distinguish a lost worker
+/// from a lost node, which makes no suspect, so such a job must be isolated only after a worker has reported a crash.
 fn check_isolation(facts: &Facts, findings: &mut Findings) {
     // For each job: the number of crashes that it has left, and its limit.
     let mut crashes_left: HashMap<Id, (u32, u32), Fast> = HashMap::default();
     let mut isolated = None;
-    let replaced = facts.replaced();
+    let (replaced, failing_on_timeout) = (facts.replaced(), facts.failing_on_timeout());
+    let mut reported_crash = HashSet::<Id, Fast>::default();
     for (index, entry) in &facts.entries {
         for effect in &entry.effects {
             match effect {
@@ -102,6 +106,7 @@ fn check_isolation(facts: &Facts, findings: &mut Findings) {
                 }
                 Effect::JobSuspended { job, .. } => {
                     crashes_left.entry(*job).and_modify(|(left, limit)| *left = *limit);
+                    reported_crash.remove(job);
                 }
                 Effect::Revoked {
                     job, why: How::Crashed, ..
@@ -115,6 +120,7 @@ fn check_isolation(facts: &Facts, findings: &mut Findings) {
                     crashes_left
                         .entry(*job)
                         .and_modify(|(left, _)| *left = left.saturating_sub(1));
+                    reported_crash.extend(matches!(effect, Effect::Reported { .. }).then_some(*job));
                 }
                 Effect::Isolated { job } => isolated = Some(job),
                 Effect::Suspect { job } => {
@@ -123,7 +129,8 @@ fn check_isolation(facts: &Facts, findings: &mut Findings) {
                         continue;
                     };
                     findings.count_checked(1);
-                    if is_isolated != (*left <= 1) {
+                    let is_suspect = is_isolated || !failing_on_timeout.contains(job) || reported_crash.contains(job);
+                    if is_suspect && is_isolated != (*left <= 1) {
                         let verb = if is_isolated { "is" } else { "is not" };
                         findings.add_violation([entry.line], || {
                             format!("at index {index}, job {job} {verb} isolated with {left} crashes left")
@@ -190,8 +197,23 @@ mod tests {
         history.push(applied(21, lease));
     }
 
+    /// Adds log entries to a test history in which a job with `fail_on_timeout` has one crash left after `crash`, and is
+    /// leased again without isolation.
+    fn confirmed_after(history: &mut Vec<Record>, crash: Effect) {
+        let job = accepted_as(JOB, |job| (job.max_crashes, job.extras.fail_on_timeout) = (2, true));
+        history.push(applied(20, vec![job, granted(JOB, 20 << 24, 1), crash]));
+        history.push(applied(21, vec![granted(JOB, 21 << 24, 2), SUSPECT]));
+    }
+
     #[test]
     fn only_last_permitted_crash_is_isolated() {
+        let reported_crash = Effect::Reported {
+            job: JOB,
+            fence: 20 << 24,
+            how: How::Crashed,
+            verdict: ReportVerdict::Accepted,
+        };
+        accept(super::check, &|history| confirmed_after(history, lost(How::Crashed)));
         accept(super::check, &|history| suspect_with(history, 2, true));
         accept(super::check, &|history| suspect_with(history, 3, false));
         assert_detects(
@@ -199,6 +221,7 @@ mod tests {
             &[
                 &|history| suspect_with(history, 2, false),
                 &|history| suspect_with(history, 3, true),
+                &|history| confirmed_after(history, reported_crash.clone()),
                 &|history| suspect_then(history, vec![lost(How::Crashed), granted(JOB, 22 << 24, 3), SUSPECT]),
             ],
         );
