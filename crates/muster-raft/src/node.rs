@@ -47,7 +47,7 @@ use crate::status::gauges::GaugePublisher;
 use crate::status::leadership::{CurrentLeader, watch_leadership};
 use crate::status::level::NewCluster;
 use crate::status::local_clients::LocalClients;
-use crate::status::metrics::{CurrentMetrics, watch_server};
+use crate::status::metrics::{stop_reason, watch_server};
 use crate::status::role::Role;
 use crate::storage::{AppliedState, BusyTime, CheckpointWriter, LogAdapter, Machine, MachineParts, Watches};
 use crate::time::clock::ReplicatedClock;
@@ -383,10 +383,7 @@ async fn start(params: StartParams, closing: CancellationToken) -> Result<(Start
     tokio::spawn(async move {
         lead_task.await;
         if !stopped.is_cancelled() {
-            let reason = watched.current_metrics().running_state;
-            let reason = reason
-                .err()
-                .map_or_else(|| "its task exited".to_owned(), |fatal| fatal.to_string());
+            let reason = stop_reason(&watched).await;
             tracing::error!(node, reason, "raft stopped; the process must exit");
             // Keep an earlier storage error, because it is the root cause.
             fatal.send_if_modified(|fatal| {

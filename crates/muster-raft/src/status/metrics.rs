@@ -15,6 +15,9 @@ use tokio::sync::watch;
 use crate::RaftOptions;
 use crate::types::{OpenRaft, TypeConfig};
 
+/// The maximum time to wait for Raft to report the error that stops it. A task that has panicked reports none.
+const STOP_REASON_TIMEOUT: Duration = Duration::from_millis(250);
+
 /// Returns copies of Raft's metrics.
 pub(crate) trait CurrentMetrics {
     fn current_metrics(&self) -> RaftMetrics<TypeConfig>;
@@ -48,6 +51,14 @@ pub(crate) fn watch_server(raft: &OpenRaft) -> ServerWatch {
         }
     });
     receiver
+}
+
+/// Returns the reason why Raft is stopping. The state machine's task exits before Raft has received its error.
+pub(crate) async fn stop_reason(raft: &OpenRaft) -> String {
+    let wait = raft.wait(Some(STOP_REASON_TIMEOUT));
+    let stopped = wait.metrics(|metrics| metrics.running_state.is_err(), "stopped").await;
+    let error = stopped.ok().and_then(|metrics| metrics.running_state.err());
+    error.map_or_else(|| "its task exited".to_owned(), |error| error.to_string())
 }
 
 /// Returns the time since a majority last acknowledged this leader, or `None` if this node is not the leader or is the
