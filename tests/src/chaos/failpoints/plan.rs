@@ -145,6 +145,7 @@ const TRIGGER_RULES: &[(&str, Trigger, &[Role])] = &[
     ("log.reclaim.", Trigger::Purge, BOTH),
     ("log.truncate.", Trigger::CutOff, &[Leader]),
     ("log.vote.", Trigger::HandOver, BOTH),
+    ("mark.sync.", Trigger::HandOver, BOTH),
     ("members.", Trigger::Members, BOTH),
     ("membership.removed.", Trigger::Join, &[Newcomer]),
     ("membership.", Trigger::Members, &[Leader]),
