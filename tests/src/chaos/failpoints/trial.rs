@@ -167,14 +167,14 @@ struct Armed<'a> {
 impl<'a> Armed<'a> {
     fn new(injector: &'a Injector, trial: &'a Trial, node: u64) -> Self {
         injector.expect_down(node);
-        let log = {
-            let cluster = injector.cluster();
-            let points = trial.points.iter().map(|point| point.name.as_str());
-            cluster.arm(node, points.map(|name| (name, trial.action.armed())));
-            cluster.log_file(node)
-        };
+        let log = injector.cluster().log_file(node);
+        let from = log.metadata().map_or(0, |found| found.len());
+        let points = trial.points.iter().map(|point| point.name.as_str());
+        injector
+            .cluster()
+            .arm(node, points.map(|name| (name, trial.action.armed())));
         Self {
-            from: log.metadata().map_or(0, |found| found.len()),
+            from,
             hits: vec![0; trial.points.len()],
             output: String::new(),
             hit_at: None,
