@@ -1,4 +1,7 @@
-"""A chord fails if a result of its header has been deleted, but not while its header is being sent or is slow."""
+"""A chord fails if a result of its header has been deleted, but not while its header is being sent or is slow.
+
+A redrive does not resume a failed chord.
+"""
 
 import uuid
 
@@ -82,3 +85,28 @@ def test_chord_waits_for_a_slow_replacement_of_a_deleted_job(cluster, site, tmp_
     wait_for_check(site, joined)
     (tmp_path / "release").touch()
     assert joined.get(**WAIT) == 3
+
+
+@pytest.mark.parametrize("chained", [False, True])
+def test_redrive_warns_only_if_its_chord_has_failed(cluster, tmp_path, chained):
+    tenant = f"redrive-{uuid.uuid4()}"
+    cluster.cli("tenant", "create", tenant)
+    site = Site(tmp_path, address=cluster.address, tenant=tenant, **PATIENT)
+
+    def send_and_cancel():
+        first = site.add.s(1, 2)
+        task = first.freeze()
+        body = chord([first | site.add.s(0) if chained else first], site.total.s())(interval=0.01)
+        site.handle(task).cancel()
+        return task, body
+
+    (early, running), (late, failed) = send_and_cancel(), send_and_cancel()
+    site.handle(early).redrive()
+    with site.worker("--pool=solo") as worker:
+        assert running.get(**WAIT) == 3
+        assert isinstance(failed.get(propagate=False, **WAIT), ChordError)
+        site.handle(late).redrive().wait(TIMEOUT)
+        # The solo pool starts this task after the signal handlers of the redriven task have returned.
+        site.add.delay(0, 0).get(**WAIT)
+        [warning] = (line for line in worker.log().splitlines() if "send the chord again" in line)
+    assert late.id in warning and failed.id in warning

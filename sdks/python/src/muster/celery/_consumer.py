@@ -8,7 +8,7 @@ from typing import Any
 from celery.concurrency import prefork
 
 from .._errors import DecryptionError
-from . import _legacy_ping, _message, _outcomes, _revocations
+from . import _failed_chords, _legacy_ping, _message, _outcomes, _revocations  # noqa: F401 (the first uses signals)
 from ._admission import Admission
 from ._config import Config
 from ._kinds import Kinds, has_custom_strategy
