@@ -14,6 +14,7 @@ use muster_node::{HandlerRegistry, Node, NodeHub};
 use muster_object_storage::{Backups, Payloads};
 use muster_raft::{ApplySink, JoinToken, Raft, RaftOptions};
 use muster_service::{ApiOptions, Exporter};
+use muster_store::Store;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
@@ -201,6 +202,17 @@ fn warn_if_syncs_are_not_durable() {
     }
 }
 
+/// Leaks a store that fails while its node starts, for the same reason as [`RunningNode::abandon`].
+struct KeepOpenIfFailed(Store);
+
+impl Drop for KeepOpenIfFailed {
+    fn drop(&mut self) {
+        if self.0.has_failed() {
+            std::mem::forget(self.0.clone());
+        }
+    }
+}
+
 /// Starts a node on listeners that are already bound to its `api` and `peer` addresses.
 pub(crate) async fn start_on(
     config: &ServerConfig,
@@ -215,6 +227,7 @@ pub(crate) async fn start_on(
     let sqs_secret = config.sqs_secret().map_err(failed)?;
     let (raft_options, files) = (config.raft_options(node.id), config.files());
     let store = open::open(node, config.store_options(node), &raft_options).await?;
+    let _keep_open = KeepOpenIfFailed(store.clone());
     let is_founder = store.identity().is_none() && join_options.token.is_none();
     // The pods of a StatefulSet share their environment, so a member may see the token of a node that is joining.
     let join = join_options

@@ -74,6 +74,10 @@ impl Alarm {
         }
     }
 
+    pub fn is_raised(&self) -> bool {
+        self.raised.lock().first.is_some()
+    }
+
     /// Returns the result of a storage read unchanged, and notifies the listeners if it is the first fatal error.
     /// Corruption is recorded for the next start.
     pub fn read<T>(&self, result: Result<T>) -> Result<T> {

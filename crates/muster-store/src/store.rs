@@ -246,6 +246,11 @@ impl Store {
         self.dir.alarm.listen(listener);
     }
 
+    /// Returns whether a fatal failure has occurred.
+    pub fn has_failed(&self) -> bool {
+        self.dir.alarm.is_raised()
+    }
+
     /// Reports corruption that the caller found in data from this store, such as an entry that cannot be decoded.
     pub fn report_damage(&self, what: &'static str, detail: String) -> Error {
         let error = Error::Damaged { what, detail };
