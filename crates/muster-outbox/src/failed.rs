@@ -52,6 +52,15 @@ pub struct FailedRow {
     pub error: String,
 }
 
+/// The numbers of outbox rows that were made pending again.
+#[derive(Debug)]
+pub struct Retried {
+    /// The number of rows.
+    pub rows: u64,
+    /// The number of those rows that have an ordering key, and so may have been overtaken.
+    pub ordered: u64,
+}
+
 impl Connection {
     /// Returns up to `limit` of the failed outbox rows that match `rows`, oldest first.
     pub async fn list(&self, table: &Table, rows: &Selection, limit: u32) -> Result<Vec<FailedRow>, Error> {
@@ -75,24 +84,28 @@ impl Connection {
         found.into_iter().map(convert).collect()
     }
 
-    /// Makes the failed outbox rows that match `rows` pending again, and returns their number. A row whose enqueue had
+    /// Makes the failed outbox rows that match `rows` pending again. A row whose enqueue had
     /// an unknown outcome could become a second job, so it must be selected by its id or reason.
-    pub async fn retry(&self, table: &Table, rows: &Selection) -> Result<u64, Error> {
+    pub async fn retry(&self, table: &Table, rows: &Selection) -> Result<Retried, Error> {
         let sql = format!(
-            "UPDATE {{table}} SET error_reason = NULL, error = NULL,
-                sent_at = CASE WHEN error_reason <> '{OUTCOME_UNKNOWN}' THEN sent_at END
-            WHERE {SELECTED} AND (error_reason <> '{OUTCOME_UNKNOWN}' OR cardinality($1) > 0 OR $3 IS NOT NULL)"
+            "WITH retried AS (
+                UPDATE {{table}} SET error_reason = NULL, error = NULL,
+                    sent_at = CASE WHEN error_reason <> '{OUTCOME_UNKNOWN}' THEN sent_at END
+                WHERE {SELECTED} AND (error_reason <> '{OUTCOME_UNKNOWN}' OR cardinality($1) > 0 OR $3 IS NOT NULL)
+                RETURNING coalesce(ordering_key, options ->> 'orderingKey', options ->> 'ordering_key') AS key
+            ) SELECT count(*), count(nullif(key, '')) FROM retried"
         );
-        self.change(&table.sql(&sql), rows).await
+        let counts = with_timeout(self.client.query_typed_one(&table.sql(&sql), &rows.parameters())).await?;
+        let count = |column| counts.try_get(column).map(i64::unsigned_abs);
+        Ok(Retried {
+            rows: count(0)?,
+            ordered: count(1)?,
+        })
     }
 
     /// Deletes the failed outbox rows that match `rows`, and returns their number.
     pub async fn discard(&self, table: &Table, rows: &Selection) -> Result<u64, Error> {
         let sql = format!("DELETE FROM {{table}} WHERE {SELECTED}");
-        self.change(&table.sql(&sql), rows).await
-    }
-
-    async fn change(&self, sql: &str, rows: &Selection) -> Result<u64, Error> {
-        with_timeout(self.client.execute_typed(sql, &rows.parameters())).await
+        with_timeout(self.client.execute_typed(&table.sql(&sql), &rows.parameters())).await
     }
 }

@@ -33,7 +33,7 @@ mod verifier;
 
 pub use database::Connection;
 pub use error::Error;
-pub use failed::{FailedRow, Selection};
+pub use failed::{FailedRow, Retried, Selection};
 pub use metrics::serve_metrics;
 pub use relay::run_relay;
 pub use settings::{Database, SslModes};

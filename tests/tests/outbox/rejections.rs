@@ -56,10 +56,14 @@ async fn rejected_rows_are_set_aside_and_block_no_others() {
 
     outbox.cluster.muster("tenant create later").await.assert_success();
     let retried = outbox.command("retry --reason TENANT_NOT_FOUND").await.assert_success();
-    assert_eq!(retried.stdout, "1 row retried\n");
+    assert_eq!((&*retried.stdout, &*retried.stderr), ("1 row retried\n", ""));
     outbox.relayed("true").await;
     let jobs = all_jobs(&client.with_tenant("later").unwrap()).await;
     assert_eq!(jobs[0].id, text(&rows["early"]["id"]));
+
+    let retried = outbox.command("retry --reason BATCH_NOT_FOUND").await.assert_success();
+    assert!(retried.stderr.contains("1 row(s) have an ordering key"), "{retried:?}");
+    outbox.relayed("true").await;
 
     let discard = format!("discard {}", text(&rows["typo"]["id"]));
     outbox.command(&discard).await.assert_success();

@@ -183,8 +183,15 @@ pub(crate) async fn run(global: Global, verb: Verb) -> Result<(), Failure> {
         Verb::Retry(rows) => {
             let failed = |error| failure("retry the rows", &error);
             let (connection, table) = rows.outbox.connect(output).await.map_err(failed)?;
-            let count = connection.retry(table, &rows.selection(tenant)).await.map_err(failed)?;
-            rows.report(output, "retried", count)?;
+            let retried = connection.retry(table, &rows.selection(tenant)).await.map_err(failed)?;
+            if retried.ordered > 0 {
+                muster_print::remark(format_args!(
+                    "warning: {} row(s) have an ordering key, and run after any later rows with that key that were \
+                     relayed in the meantime",
+                    human::count(retried.ordered)
+                ));
+            }
+            rows.report(output, "retried", retried.rows)?;
         }
         Verb::Discard(rows) => {
             let failed = |error| failure("discard the rows", &error);

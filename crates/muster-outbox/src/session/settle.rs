@@ -74,7 +74,12 @@ impl Settlement {
             }
         }
         for (reason, (rows, error)) in reasons {
-            tracing::warn!(rows, reason, error, "rows were set aside; see `muster outbox list`");
+            tracing::warn!(
+                rows,
+                reason,
+                error,
+                "rows were set aside, and later rows overtake them even within an ordering key; see `muster outbox list`"
+            );
         }
     }
 }
