@@ -78,7 +78,13 @@ async fn read_only_copy_serves_reads_and_has_no_effects() {
         endpoint.local_addr().unwrap()
     );
     let mut copy = production.prepare_nested("copy", &format!("{table}{worker}"));
-    restore_into(&copy, &["--read-only"]).await.assert_success();
+    for (cluster, options, warns) in [
+        (&production.prepare_nested("successor", &table), &[][..], true),
+        (&copy, &["--read-only"], false),
+    ] {
+        let restored = restore_into(cluster, options).await.assert_success();
+        assert_eq!(restored.stderr.contains("large payloads"), warns, "{restored:?}");
+    }
     assert_eq!(
         copy.run_to_exit_with(&copy.config(), 1, &["--check"]).await.code,
         Some(0)

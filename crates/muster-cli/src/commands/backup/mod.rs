@@ -311,6 +311,12 @@ async fn restore(run: &Run, args: &RestoreArgs) -> Result<(), Failure> {
         .collect();
     let text = restored_text(&restored, &args.source.config, &rest);
     run.output.text(restored_json(&restored), &text);
+    if config.payloads.url.is_some() && !args.read_only {
+        muster_print::remark(format_args!(
+            "warning: any large payloads of the restored jobs remain in the folders of earlier clusters, such as \
+             payloads-{from_cluster:032x}/; keep those folders, and stop the old cluster, which would delete the payloads"
+        ));
+    }
     Ok(())
 }
 
