@@ -55,3 +55,17 @@ def test_attempt_id_survives_a_failover(cluster, tenant, queue):
     assert bodies(first) == ["a1", "b1"]
     cluster.kill(leader)
     assert Queue(tenant.client(node=leader % 3 + 1), queue.name).receive(ReceiveRequestAttemptId="first") == first
+
+
+def test_message_that_keeps_blocking_its_group_is_logged(cluster, tenant):
+    queue = Queue.create(tenant.sqs, "stuck.fifo")
+    queue.send_all(["poison"], MessageGroupId="a")
+
+    def warnings():
+        lines = [line for log in cluster.directory.glob("node-*.log") for line in log.read_text().splitlines()]
+        return [line for line in lines if "blocking its FIFO group" in line and "stuck.fifo" in line]
+
+    for _ in range(11):
+        (message,) = queue.receive(VisibilityTimeout=0, WaitTimeSeconds=20)
+    (warning,) = eventually(warnings)
+    assert message["MessageId"] in warning

@@ -78,10 +78,24 @@ pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<R
     if !jobs.is_empty() && (visibility(&queue) != leased_for || leased_for == 0) {
         call.set_visibility(&queue, &jobs, visibility(&queue)).await?;
     }
+    for job in &jobs {
+        warn_if_group_is_stuck(&queue, job);
+    }
     let messages = jobs.iter().filter_map(|job| message_of(context, &request, &queue, job));
     Ok(Response {
         messages: messages.collect(),
     })
+}
+
+/// Logs the 10th, 100th and so on receive of a message that blocks its group until it is deleted or expires.
+fn warn_if_group_is_stuck(queue: &SqsQueueRow, job: &Assignment) {
+    let receives = job.spec.sqs().map_or(1, |fields| fields.receives.saturating_add(1));
+    if queue.is_fifo() && queue.dead_letter.is_none() && receives > 1 && 10_u32.pow(receives.ilog10()) == receives {
+        tracing::warn!(
+            tenant = &*job.spec.tenant, queue = &*queue.name, job = %job.spec.id, receives,
+            "a message that no consumer deletes is blocking its FIFO group; delete it, or give the queue a RedrivePolicy"
+        );
+    }
 }
 
 fn message_of(context: &Context<'_>, request: &Request, queue: &SqsQueueRow, job: &Assignment) -> Option<Message> {
