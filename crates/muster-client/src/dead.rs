@@ -11,6 +11,7 @@ use crate::connection::rpc::rpc;
 use crate::error::{Error, Result};
 use crate::history::JobSearch;
 use crate::jobs::fields::text;
+use crate::jobs::redrive::RedriveWarning;
 use crate::jobs::stale_reads::Consistency;
 use crate::jobs::views::{JobFailure, time};
 use crate::limits::RateLimit;
@@ -170,6 +171,8 @@ pub struct RedriveInfo {
     pub remaining_tenants: Vec<String>,
     /// Number of tenants that a redrive with a pattern has not finished.
     pub remaining_tenant_count: u64,
+    /// The state that the redrive could not restore. Empty until the cluster is upgraded to release 0.5.
+    pub warnings: Vec<RedriveWarning>,
     skipped: Vec<SkippedJobs>,
 }
 
@@ -278,6 +281,7 @@ impl Client {
             tenants: Some(redrive.tenants).filter(|pattern| !pattern.is_empty()),
             remaining_tenants: redrive.remaining_tenants,
             remaining_tenant_count: redrive.remaining_tenant_count,
+            warnings: RedriveWarning::from_protos(redrive.warnings),
             skipped: redrive.skipped.into_iter().map(skipped).collect(),
             group: redrive.jobs.map(|jobs| jobs.group).filter(|group| !group.is_empty()),
             rate: redrive.rate.as_ref().map(RateLimit::from_proto),

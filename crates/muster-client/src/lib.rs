@@ -115,6 +115,7 @@ pub use crate::jobs::operate::{ChangedJobs, JobEvent, RefusedJob};
 pub use crate::jobs::options::{Enqueue, OrderingPolicy};
 pub use crate::jobs::origin::Origin;
 pub use crate::jobs::priority::{PriorityChange, PriorityOrder};
+pub use crate::jobs::redrive::RedriveWarning;
 pub use crate::jobs::signal_with_start::SignalledJob;
 pub use crate::jobs::signals::{Signal, Signalled};
 pub use crate::jobs::stale_reads::{Stale, StaleReads};

@@ -75,8 +75,8 @@ pub use crate::cold::{
 pub use crate::collections::shared::Shared;
 pub use crate::core::{Core, DEFAULT_TENANT, SYSTEM_TENANT};
 pub use crate::dead::{
-    DeadCommand, DeadGroupsRow, GroupId, NewPayload, OTHER_GROUP, Redrive, RedriveId, RedriveRow, RedriveStep, Seen,
-    Skipped, common_message,
+    DeadCommand, DeadGroupsRow, GroupId, NewPayload, OTHER_GROUP, ReasonCount, Redrive, RedriveId, RedriveRow,
+    RedriveStep, Seen, common_message,
 };
 pub use crate::defaults::{DefaultsRow, JobDefaults, OptionSet, SetDefaults};
 pub use crate::event::{

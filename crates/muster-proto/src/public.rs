@@ -1959,10 +1959,23 @@ pub struct RedriveJobRequest {
     #[prost(bool, tag = "4")]
     pub keep_steps: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RedriveJobResponse {
     #[prost(message, optional, tag = "1")]
     pub job: ::core::option::Option<Enqueued>,
+    #[prost(message, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<RedriveWarning>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedriveWarning {
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub jobs: u64,
+    #[prost(string, tag = "3")]
+    pub job_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub message: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SignalJobRequest {
@@ -6807,6 +6820,8 @@ pub struct Redrive {
     pub remaining_tenants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(uint64, tag = "15")]
     pub remaining_tenant_count: u64,
+    #[prost(message, repeated, tag = "16")]
+    pub warnings: ::prost::alloc::vec::Vec<RedriveWarning>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SkippedJobs {

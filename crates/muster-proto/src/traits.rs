@@ -1,4 +1,4 @@
-//! `Eq` and `Hash` for generated types that had them in release 0.2.
+//! `Eq` and `Hash` for generated types that had them in an earlier release.
 //!
 //! Prost does not derive these traits for a type that contains a list of messages. None of the types here contains a
 //! floating-point number, so their derived `PartialEq` is an equivalence relation. Each `hash` names every field, so
@@ -7,7 +7,7 @@
 use std::hash::{Hash, Hasher};
 
 use crate::v1::backoff::Policy;
-use crate::v1::{Backoff, ListBackoff, Redrive};
+use crate::v1::{Backoff, ListBackoff, Redrive, RedriveJobResponse};
 
 /// Implements `Eq` and `Hash` for a message, given all of its fields.
 macro_rules! eq_and_hash {
@@ -26,7 +26,8 @@ macro_rules! eq_and_hash {
 eq_and_hash!(Backoff: policy);
 eq_and_hash!(ListBackoff: delays);
 eq_and_hash!(Redrive: id, jobs, rate, limit, revived, not_revived, waits, begun_at, ended_at, stopped, skipped, replay,
-    tenants, remaining_tenants, remaining_tenant_count);
+    tenants, remaining_tenants, remaining_tenant_count, warnings);
+eq_and_hash!(RedriveJobResponse: job, warnings);
 
 impl Eq for Policy {}
 

@@ -56,7 +56,7 @@ class Workload:
         signals = [f"{name}.{number}" for number in range(self.rng.randint(1, 3))]
         for signal in signals:
             job = self.client.signal_with_start(entity.using(unique=muster.Unique(name)).prepare(), "effect", signal)
-            # A key admits only one waiting redrive, so a third job would need another undo.
+            # A key admits only one waiting redrive, so the undo would report a third job as skipped.
             if signal == signals[0] and self.rng.random() < 0.5:
                 job.cancel()
         return signals
@@ -149,3 +149,12 @@ def test_workflow_retry_warns_of_an_on_cancel_job(tmp_path):
         started.wait(TIMEOUT)
         command = [cluster.binary, "workflow", "retry", started.id, "--address", cluster.address]
         assert "on_cancel job" in subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT).stderr
+
+
+def test_redrive_logs_its_warnings(tmp_path, caplog):
+    with Cluster(tmp_path, 1) as cluster:
+        unique = muster.Unique("a", on_conflict="replace")
+        job = muster.Client(address=cluster.address).enqueue(leaf.using(unique=unique).prepare("a"))
+        job.cancel()
+        job.redrive()
+    assert f"OLDER_PAYLOAD: job {job.id}" in caplog.text

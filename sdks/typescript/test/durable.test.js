@@ -225,6 +225,14 @@ describe("durable functions", { concurrency: 4 }, () => {
     assert.deepEqual(await (await again.redrive({ fromStep: "a" })).result(WAIT), ["fine", "fine"]);
   });
 
+  test("a redrive emits its warnings", async (t) => {
+    const warn = t.mock.method(process, "emitWarning", () => {});
+    const job = await muster.enqueue(defineJob("unpaid"), undefined, { waitFor: { name: "paid" } });
+    await job.cancel();
+    await job.redrive();
+    assert.ok(warn.mock.calls.some((call) => call.arguments[1]?.code === "EVENT_MISSED"));
+  });
+
   test("a failure that is read again stays compensated", async (t) => {
     const [saga, part] = [defineJob("reread"), defineJob("reread.part")];
     const book = t.mock.fn(() => Promise.reject(new Permanent("broken")));

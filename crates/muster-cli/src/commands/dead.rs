@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
-use muster_client::{Client, DeadGroup, JobSearch, NewRedrive, RateLimit, RedriveInfo, RedriveOptions};
+use muster_client::{Client, DeadGroup, JobSearch, NewRedrive, RateLimit, RedriveInfo, RedriveOptions, RedriveWarning};
 use serde_json::{Value, json};
 
 use crate::commands::jobs;
@@ -124,6 +124,12 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
             let value = redrives.iter().map(redrive_json).collect::<Value>();
             let rows = redrives.iter().map(|redrive| redrive_row(redrive, now)).collect();
             run.output.rows(value, &REDRIVES, rows);
+            for redrive in &redrives {
+                for warning in &redrive.warnings {
+                    run.output
+                        .remark(&format!("redrive {}: {}", redrive.id, warning_text(warning)));
+                }
+            }
             Ok(())
         }
         Verb::Stop { id } => {
@@ -198,6 +204,7 @@ async fn redrive(run: &Run, args: Redrive) -> Result<(), Failure> {
         ));
         follow(run, &id, Duration::MAX).await?
     };
+    print_warnings(run, &redrive.warnings);
     run.output.text(redrive_json(&redrive), &summary(&redrive));
     report_skipped(run, &redrive);
     report_missing(run, &redrive, count.jobs);
@@ -285,6 +292,23 @@ pub(super) fn report_skipped(run: &Run, redrive: &RedriveInfo) {
     }
 }
 
+pub(super) fn print_warnings(run: &Run, warnings: &[RedriveWarning]) {
+    for warning in warnings {
+        run.output.remark(&warning_text(warning));
+    }
+}
+
+fn warning_text(warning: &RedriveWarning) -> String {
+    match warning.jobs {
+        1 => format!("warning: {}", warning.message),
+        jobs => format!(
+            "warning for {} jobs, for example: {}",
+            human::count(jobs),
+            warning.message
+        ),
+    }
+}
+
 /// Returns the job kind shared by a group of dead jobs, or `None` if the group is unknown or has several kinds.
 async fn kind(run: &Run, group: Option<&str>) -> Result<Option<String>, Failure> {
     let found = run.client.dead_groups().await;
@@ -362,6 +386,7 @@ pub(super) fn redrive_json(redrive: &RedriveInfo) -> Value {
         "revived": redrive.revived,
         "not_revived": redrive.not_revived,
         "skipped": redrive.skipped(),
+        "warnings": redrive.warnings,
         "waits": redrive.waits,
         "begun_at": redrive.begun_at.and_then(json::rfc3339),
         "ended_at": redrive.ended_at.and_then(json::rfc3339),

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use clap::Subcommand;
-use muster_client::{JobId, JobState, Need, Workflow, WorkflowCondition};
+use futures::StreamExt as _;
+use muster_client::{JobId, JobState, Need, StepState, Workflow, WorkflowCondition};
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::commands::jobs::enqueue::{EnqueueArgs, template};
-use crate::commands::jobs::redrive::warn_of_cleanup;
 use crate::commands::{Run, watch_token};
 use crate::failure::Failure;
 use crate::input::options_file::{Key, Options, Source, in_file_terms, scalar};
@@ -192,16 +192,43 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
                 let advice = "check `muster workflow get` before you retry";
                 Failure::new(format!("retry workflow {id}"), error).if_unknown(advice)
             })?;
-            let interrupted = (members.iter().flatten())
-                .filter(|member| member.state == Some(JobState::Cancelled) && member.started_at.is_some());
-            for job in interrupted.filter_map(|member| member.job.parse().ok()) {
-                warn_of_cleanup(run, job).await;
-            }
+            let cancelled = (members.iter().flatten()).filter(|member| member.state == Some(JobState::Cancelled));
+            warn_of_lost_state(run, cancelled.filter_map(|member| member.job.parse().ok()).collect()).await;
             let text = format!("{} job(s) will run again", human::count(jobs.into()));
             run.output.text(json!({ "id": id, "jobs": jobs }), &text);
         }
     }
     Ok(())
+}
+
+/// Warns of the state that a retry cannot restore for these cancelled jobs. The cluster's response has no warnings,
+/// because a list would remove `Copy` from a public type.
+async fn warn_of_lost_state(run: &Run, cancelled: Vec<JobId>) {
+    const CONCURRENCY: usize = 16;
+    let lookups = futures::stream::iter(cancelled).map(|id| run.client.get_details(id));
+    let mut lookups = lookups.buffered(CONCURRENCY);
+    while let Some(Ok(details)) = lookups.next().await {
+        let (job, id) = (&details.job, &details.job.id);
+        if let Some(hook) = job.on_cancel.as_ref().filter(|_| job.started_at.is_some()) {
+            run.output.remark(&format!(
+                "warning: job {id} runs again with its completed steps, although its on_cancel job {hook} may have undone its work"
+            ));
+        }
+        let mut pending = details.timeline.iter().filter(|step| step.state == StepState::Pending);
+        let awaited = job
+            .wait_for
+            .as_ref()
+            .filter(|_| job.event.is_none() && job.started_at.is_none());
+        if let Some(event) = pending
+            .find_map(|step| step.event.as_ref())
+            .or(awaited.map(|wait| &wait.name))
+        {
+            run.output.remark(&format!(
+                "warning: job {id} was waiting for the event {event:?}; if it was published after the cancellation and is \
+                 not retained, publish it again"
+            ));
+        }
+    }
 }
 
 #[cfg(test)]

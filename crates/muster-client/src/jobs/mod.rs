@@ -14,7 +14,7 @@ pub(crate) mod operate;
 pub(crate) mod options;
 pub(crate) mod origin;
 pub(crate) mod priority;
-mod redrive;
+pub(crate) mod redrive;
 pub(crate) mod signal_with_start;
 pub(crate) mod signals;
 pub(crate) mod stale_reads;

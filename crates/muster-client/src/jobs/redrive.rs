@@ -15,17 +15,53 @@ use crate::jobs::id::{JobId, id_text};
 /// The feature level at which every node supports `RedriveJobRequest.from_step`.
 const FROM_STEP_LEVEL: u32 = 5;
 
+/// Reports jobs that run again, although their redrive could not restore everything.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct RedriveWarning {
+    /// The reason, such as `SIGNALS_DISCARDED`.
+    pub reason: String,
+    /// The number of jobs with this warning.
+    pub jobs: u64,
+    /// ID of the first of these jobs, before its redrive.
+    pub job_id: String,
+    /// The message for that job.
+    pub message: String,
+}
+
+impl RedriveWarning {
+    pub(crate) fn from_protos(warnings: Vec<v1::RedriveWarning>) -> Vec<Self> {
+        let convert = |warning: v1::RedriveWarning| Self {
+            reason: warning.reason,
+            jobs: warning.jobs,
+            job_id: warning.job_id,
+            message: warning.message,
+        };
+        warnings.into_iter().map(convert).collect()
+    }
+}
+
+/// Logs the warnings of a redrive, and returns the new job.
+fn logged(response: Result<(Enqueued, Vec<RedriveWarning>)>) -> Result<Enqueued> {
+    let (job, warnings) = response?;
+    for warning in warnings {
+        tracing::warn!(reason = warning.reason, jobs = warning.jobs, "{}", warning.message);
+    }
+    Ok(job)
+}
+
 impl Client {
     /// Creates a new job from a dead job, with its attempt and crash counts reset.
     ///
-    /// The call is idempotent: calling it again returns the same new job, with `existed` set.
+    /// The call is idempotent: calling it again returns the same new job, with `existed` set. Any
+    /// [`RedriveWarning`] is logged.
     pub async fn redrive(&self, id: JobId) -> Result<Enqueued> {
-        self.send_redrive(id, None, String::new(), false).await
+        logged(self.redrive_with_warnings(id, None, None, false).await)
     }
 
     /// Like [`Self::redrive`], but with an explicit ID for the new job. Each distinct ID creates another job.
     pub async fn redrive_as(&self, id: JobId, new_id: JobId) -> Result<Enqueued> {
-        self.send_redrive(id, Some(new_id), String::new(), false).await
+        logged(self.redrive_with_warnings(id, Some(new_id), None, false).await)
     }
 
     /// Like [`Self::redrive`], but confirms that the new job inherits the completed steps, although the job's
@@ -33,7 +69,7 @@ impl Client {
     ///
     /// To redrive a job that has already been redriven, pass a `new_id` as for [`Self::redrive_as`].
     pub async fn redrive_keeping_steps(&self, id: JobId, new_id: Option<JobId>) -> Result<Enqueued> {
-        self.send_redrive(id, new_id, String::new(), true).await
+        logged(self.redrive_with_warnings(id, new_id, None, true).await)
     }
 
     /// Like [`Self::redrive`], but the new job does not inherit the step with the given name, or the steps and signals
@@ -42,9 +78,7 @@ impl Client {
     /// To redrive a job that has already been redriven, pass a `new_id` as for [`Self::redrive_as`]. Requires a cluster
     /// of release 0.4 or later.
     pub async fn redrive_from_step(&self, id: JobId, step: &str, new_id: Option<JobId>) -> Result<Enqueued> {
-        let step = text("from_step", Some(step.to_owned()))?;
-        self.check_from_step(id, &step).await?;
-        self.send_redrive(id, new_id, step, false).await
+        logged(self.redrive_with_warnings(id, new_id, Some(step), false).await)
     }
 
     /// Like [`Self::redrive`], but the new job runs the failed step with the given name again, and keeps all other steps.
@@ -52,12 +86,7 @@ impl Client {
     /// To redrive a job that has already been redriven, pass a `new_id` as for [`Self::redrive_as`]. Requires a cluster
     /// of release 0.5 or later.
     pub async fn redrive_step(&self, id: JobId, step: &str, new_id: Option<JobId>) -> Result<Enqueued> {
-        let step = text("from_step", Some(step.to_owned()))?;
-        // A node of release 0.4 would ignore `keep_steps`, and discard the later steps.
-        if self.interceptor().is_none() && self.feature_level().await? < LEVEL_6 {
-            return Err(needs_level_6("redrives of a single step"));
-        }
-        self.send_redrive(id, new_id, step, true).await
+        logged(self.redrive_with_warnings(id, new_id, Some(step), true).await)
     }
 
     /// Checks that the cluster supports `from_step`, because a node of release 0.3 would ignore the field and keep all
@@ -92,14 +121,25 @@ impl Client {
         }
     }
 
-    /// Runs a finished job again as a new job. Without a `new_id`, the server derives the new ID deterministically.
-    async fn send_redrive(
+    /// Redrives a job, and returns the warnings instead of logging them. `from_step` acts as in
+    /// [`Self::redrive_from_step`], `keep_steps` as in [`Self::redrive_keeping_steps`], and both together as in
+    /// [`Self::redrive_step`].
+    pub async fn redrive_with_warnings(
         &self,
         id: JobId,
         new_id: Option<JobId>,
-        from_step: String,
+        from_step: Option<&str>,
         keep_steps: bool,
-    ) -> Result<Enqueued> {
+    ) -> Result<(Enqueued, Vec<RedriveWarning>)> {
+        let from_step = text("from_step", from_step.map(str::to_owned))?;
+        if !from_step.is_empty() {
+            if !keep_steps {
+                self.check_from_step(id, &from_step).await?;
+            } else if self.interceptor().is_none() && self.feature_level().await? < LEVEL_6 {
+                // A node of release 0.4 would ignore `keep_steps`, and discard the later steps.
+                return Err(needs_level_6("redrives of a single step"));
+            }
+        }
         let message = v1::RedriveJobRequest {
             id: id.to_string(),
             new_id: id_text(new_id),
@@ -114,7 +154,10 @@ impl Client {
                 true,
             )
         })?;
-        Ok(Enqueued::from_proto(&job, new_id))
+        Ok((
+            Enqueued::from_proto(&job, new_id),
+            RedriveWarning::from_protos(response.warnings),
+        ))
     }
 }
 
@@ -143,7 +186,10 @@ mod tests {
                     id: JobId::new().to_string(),
                     ..v1::Enqueued::default()
                 };
-                return Ok(Box::new(v1::RedriveJobResponse { job: Some(job) }));
+                return Ok(Box::new(v1::RedriveJobResponse {
+                    job: Some(job),
+                    warnings: Vec::new(),
+                }));
             }
             if request.is::<v1::GetJobRequest>() {
                 return Ok(Box::new(v1::GetJobResponse {

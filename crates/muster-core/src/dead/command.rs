@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::row::{NewPayload, Seen, Skipped};
+use super::row::{NewPayload, ReasonCount, Seen};
 use crate::protocol::command::Command;
 use crate::protocol::ids::{JobId, Name, TenantId};
 use crate::protocol::query::JobFilter;
@@ -86,9 +86,11 @@ pub struct RedriveStep {
     /// The reason why the redrive is waiting, or empty if it is making progress.
     pub waits: Name,
     /// The reasons why the jobs counted in `left` could not be redriven.
-    pub skipped: Vec<Skipped>,
+    pub skipped: Vec<ReasonCount>,
     /// For a redrive by tenant pattern, the tenant whose jobs were processed.
     pub tenant: Option<TenantId>,
+    /// The warnings about these jobs. Requires [`crate::Feature::RedriveWarnings`].
+    pub warnings: Vec<ReasonCount>,
 }
 
 impl DeadCommand {

@@ -13,7 +13,7 @@ mod row;
 
 pub use command::{DeadCommand, Redrive, RedriveId, RedriveStep};
 pub use message::common_message;
-pub use row::{DeadGroupsRow, NewPayload, RedriveRow, Seen, Skipped};
+pub use row::{DeadGroupsRow, NewPayload, ReasonCount, RedriveRow, Seen};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

@@ -122,6 +122,7 @@ impl Core {
             stopped: false,
             skipped: Vec::new(),
             remaining,
+            warnings: Vec::new(),
         });
         Ok(())
     }
@@ -180,6 +181,9 @@ impl Core {
             row.left += u64::from(advance.left);
             for skipped in &advance.skipped {
                 skipped.clone().add_to(&mut row.skipped);
+            }
+            for warning in &advance.warnings {
+                warning.clone().add_to(&mut row.warnings);
             }
             row.waits.clone_from(&advance.waits);
             row.move_cursor(advance.to, now);
@@ -306,6 +310,7 @@ mod tests {
             skipped: Vec::new(),
             waits: "".into(),
             tenant: None,
+            warnings: Vec::new(),
         };
         let next = |advance: &RedriveStep| DeadCommand::Advance(Box::new(advance.clone())).into();
         assert_eq!(bed.one(next(&advance)), Reply::Done);

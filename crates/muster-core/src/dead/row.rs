@@ -37,21 +37,21 @@ pub enum NewPayload {
     Merged(Bytes),
 }
 
-/// Jobs that a bulk redrive skipped for the same reason.
+/// Jobs that a bulk redrive skipped, or warned about, for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Skipped {
-    /// The error reason, such as `UNIQUE_CONFLICT`.
+pub struct ReasonCount {
+    /// The reason, such as `UNIQUE_CONFLICT`.
     pub reason: Name,
-    /// The number of jobs that were skipped for this reason.
+    /// The number of jobs.
     pub jobs: u64,
-    /// The first job that was skipped for this reason.
+    /// The first of these jobs.
     pub job: JobId,
-    /// The error message for the first skipped job.
+    /// The message for that job.
     pub message: Name,
 }
 
-impl Skipped {
-    /// Adds this count of skipped jobs to `list`, which has one entry per error reason.
+impl ReasonCount {
+    /// Adds this count to `list`, which has one entry per reason.
     pub fn add_to(self, list: &mut Vec<Self>) {
         match list.iter_mut().find(|other| other.reason == self.reason) {
             Some(other) => other.jobs += self.jobs,
@@ -87,9 +87,11 @@ pub struct RedriveRow {
     /// Whether the redrive was stopped before it completed.
     pub stopped: bool,
     /// The jobs that could not be redriven (counted in `left`), grouped by error reason.
-    pub skipped: Vec<Skipped>,
+    pub skipped: Vec<ReasonCount>,
     /// The unfinished tenants of a redrive by tenant pattern, each with its cursor. The first one is processed next.
     pub remaining: Vec<(TenantId, Seen)>,
+    /// The jobs whose redrive could not restore everything, grouped by reason.
+    pub warnings: Vec<ReasonCount>,
 }
 
 impl RedriveRow {

@@ -20,7 +20,7 @@ pub const SIGNALS_UNREAD: &str = "SignalsUnread";
 
 impl Step {
     /// Returns whether the step is a signal that has arrived.
-    pub(super) fn has_signal(&self) -> bool {
+    pub fn has_signal(&self) -> bool {
         self.signal_number() != 0 && self.envelope.is_some()
     }
 

@@ -62,7 +62,8 @@ fn former_wait(id: &StepId) -> StepId {
 }
 
 impl JobSpec {
-    fn inherited_steps(&self) -> &[Step] {
+    /// Returns the steps and signals with which the job starts.
+    pub fn inherited_steps(&self) -> &[Step] {
         self.extras.as_ref().map_or(&[], |extras| &extras.steps)
     }
 

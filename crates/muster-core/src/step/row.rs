@@ -281,7 +281,8 @@ impl Step {
         matches!(self.source, StepSource::FailedJob(_))
     }
 
-    pub(crate) fn is_pending(&self) -> bool {
+    /// Returns whether the step is a wait that has not completed.
+    pub fn is_pending(&self) -> bool {
         self.state == StepState::Pending
     }
 

@@ -14,7 +14,8 @@ import { Act, May, To } from './parts';
 import { Resume } from './pauses';
 import type { CallError } from './refusal';
 import { address, go, param, route } from './route';
-import type { CountHistoryResponse, DeadGroup, EndedJobs, Job } from './types';
+import type { CountHistoryResponse, DeadGroup, EndedJobs, Job, RedriveJobResponse, RedriveWarning } from './types';
+import { warningTexts } from './warnings';
 
 /** What is asked now. */
 const question = signal<Question | undefined>(undefined);
@@ -53,12 +54,13 @@ const why = (error: unknown): string => {
 
 /**
  * Runs an action, reports its outcome and refreshes the page. Returns whether it succeeded. If an action of several calls fails,
- * `completed` returns the number of jobs that it had already changed.
+ * `completed` returns the number of jobs that it had already changed. If the action adds `warnings`, its notice stays open.
  */
-export const act = async (work: () => Promise<string>, completed = (): number => 0): Promise<boolean> => {
+export const act = async (work: (warnings: RedriveWarning[]) => Promise<string>, completed = (): number => 0): Promise<boolean> => {
   let done = true;
   try {
-    tell(await work());
+    const warnings: RedriveWarning[] = [];
+    tell([await work(warnings), ...warningTexts(warnings)].join(' '), warnings.length > 0);
   } catch (error) {
     done = false;
     tell(`${completed() ? `The action stopped after it was applied to at least ${counted(completed(), 'job')}. ` : ''}${why(error)}`, true);
@@ -243,12 +245,13 @@ const redrive = async (jobs: Pick<Job, 'id' | 'firstSequence'>[], keepSteps?: bo
   let revived = 0;
   let before = 0;
   let followUp: Question | undefined;
-  const done = await act(async () => {
+  const done = await act(async (all) => {
     const skipped = await each(sorted, async ({ id }) => {
-      const { job } = await write<{ job?: { existed?: boolean } }>('JobService/RedriveJob', { id, keepSteps }).catch(async (error: CallError) => {
+      const { job, warnings = [] } = await write<RedriveJobResponse>('JobService/RedriveJob', { id, keepSteps }).catch(async (error: CallError) => {
         if (error.reason === 'FAILURE_HANDLED' && jobs.length === 1) followUp = await stepsQuestion(id);
         throw error;
       });
+      all.push(...warnings);
       if (job?.existed) before += 1;
       else revived += 1;
     }, atOnce);

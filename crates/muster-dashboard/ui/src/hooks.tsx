@@ -25,8 +25,9 @@ export const describeHook = (job: Job): ComponentChildren => {
 
 /** Redrives one job and opens the new job. */
 export const redriveAndOpen = (request: RedriveJobRequest): Promise<boolean> =>
-  act(async () => {
-    const { job } = await write<RedriveJobResponse>('JobService/RedriveJob', request);
+  act(async (all) => {
+    const { job, warnings = [] } = await write<RedriveJobResponse>('JobService/RedriveJob', request);
+    all.push(...warnings);
     go(address('job', { id: job?.id }));
     return job?.existed ? 'The job had already been redriven, so nothing changed.' : 'Job redriven.';
   });

@@ -945,6 +945,7 @@ export type Redrive = {
   tenants?: string;
   remainingTenants?: string[];
   remainingTenantCount?: string;
+  warnings?: RedriveWarning[];
 };
 
 export type SkippedJobs = {
@@ -1839,6 +1840,14 @@ export type RedriveJobRequest = {
 
 export type RedriveJobResponse = {
   job?: Enqueued;
+  warnings?: RedriveWarning[];
+};
+
+export type RedriveWarning = {
+  reason?: string;
+  jobs?: string;
+  jobId?: string;
+  message?: string;
 };
 
 export type SignalJobRequest = {

@@ -281,6 +281,21 @@ scenario('a redrive covers only the jobs that were counted in the time range', '
   assert.deepEqual((await s.jobs({ origin: 'JOB_ORIGIN_REDRIVE' })).map((job) => job.redrivenFrom), [counted]);
 });
 
+scenario('a redrive shows its warnings', 'warnings', async (s) => {
+  const addDeadJob = async (key: string): Promise<string> => {
+    const id = await s.enqueue({ kind: 'index', maxAttempts: 1, unique: { key, onConflict: 'ON_CONFLICT_REPLACE' } });
+    await s.work('index', failed('offline'));
+    return id;
+  };
+  const [id] = [await addDeadJob('a'), await addDeadJob('b'), await addDeadJob('c')];
+  await s.visit(`job?id=${id}`);
+  await s.click('Redrive');
+  await s.see('.notice', `Warning: job ${id} runs again with its old payload`);
+  await s.call('DeadJobService/StartRedrive', { jobs: { kind: 'index' } });
+  await s.visit('dead');
+  await s.see('tr', 'Warning for 2 jobs');
+});
+
 scenario('jobs are replayed by filter and by ID, and replays link to their originals', 'replay', async (s) => {
   const ids: string[] = [];
   for (const kind of ['mail', 'mail', 'other']) {

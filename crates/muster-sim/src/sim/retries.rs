@@ -168,6 +168,7 @@ impl World<'_> {
             left: 0,
             waits: "".into(),
             skipped: Vec::new(),
+            warnings: Vec::new(),
             tenant: None,
         }));
         let commands = rows.into_iter().map(|row| {

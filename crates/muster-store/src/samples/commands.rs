@@ -174,6 +174,7 @@ pub(crate) fn batch() -> CommandBatch {
             left: 1,
             waits: "quota".into(),
             skipped: Vec::new(),
+            warnings: Vec::new(),
             tenant: None,
         }))
         .into(),

@@ -94,6 +94,12 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
         stopped: false,
         skipped: Vec::new(),
         remaining: vec![(TenantId(4), SEEN)],
+        warnings: vec![ReasonCount {
+            reason: "OLDER_PAYLOAD".into(),
+            jobs: 5,
+            job: JobId(6),
+            message: "message".into(),
+        }],
     };
     vec![
         ("row-shared-limit", Row::Limit(shared_rule())),

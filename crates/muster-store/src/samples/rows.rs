@@ -190,6 +190,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
                 ended_at: 1_700_000_000_900,
                 stopped: true,
                 skipped: Vec::new(),
+                warnings: Vec::new(),
                 remaining: Vec::new(),
             }),
         ),

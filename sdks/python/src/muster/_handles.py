@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from datetime import timezone
@@ -168,8 +169,10 @@ class JobHandle(Generic[R]):
             if not (yield from self._get()).timeline:
                 problem = f"job {self.id} has no steps, or the node does not list them: {NEEDS_DURABLE_FUNCTIONS}"
                 raise NotDone(problem, "INVALID_ARGUMENT", "OUT_OF_RANGE", "from_step")
-        job = (yield from self._connection.call(request, pb.RedriveJobResponse, self._tenant)).job
-        return JobHandle(self._connection, job.id, job.existed, self._tenant, self._result_type)
+        response = yield from self._connection.call(request, pb.RedriveJobResponse, self._tenant)
+        for warning in response.warnings:
+            logging.getLogger("muster").warning("%s: %s", warning.reason, warning.message)
+        return JobHandle(self._connection, response.job.id, response.job.existed, self._tenant, self._result_type)
 
     def _replay(self) -> Op[JobHandle[R]]:
         """Runs this finished job again as a new job, even if it succeeded. Each call creates another job."""

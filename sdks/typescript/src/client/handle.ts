@@ -157,7 +157,8 @@ export class JobHandle<Result = unknown> {
       keepSteps: check.optional(check.boolean, "keepSteps", options.keepSteps) || undefined,
     };
     const explain = explainUpgrade(request.keepSteps ? needsRelease5("keepSteps") : NEEDS_UPGRADE);
-    const { job = {} } = await this.#scope.call(JobService.method.redriveJob, request).catch(explain);
+    const { job = {}, warnings = [] } = await this.#scope.call(JobService.method.redriveJob, request).catch(explain);
+    for (const { reason = "", message = "" } of warnings) process.emitWarning(message, { code: reason });
     return new EnqueuedJob(this.#scope, job, this.#output);
   }
 

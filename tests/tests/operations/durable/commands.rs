@@ -4,12 +4,12 @@ use muster_tests::CommandOutput;
 
 use super::*;
 
-async fn muster(node: &Node, line: &str) -> CommandOutput {
+pub(super) async fn muster(node: &Node, line: &str) -> CommandOutput {
     let arguments: Vec<&str> = line.split(' ').collect();
     muster_tests::muster(&arguments, &[("MUSTER_ADDRESS", node.0.as_str())]).await
 }
 
-async fn muster_json(node: &Node, line: &str) -> Value {
+pub(super) async fn muster_json(node: &Node, line: &str) -> Value {
     muster(node, &format!("{line} -o json")).await.json()
 }
 

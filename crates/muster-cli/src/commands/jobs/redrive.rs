@@ -26,14 +26,10 @@ pub(crate) async fn run(run: &Run, which: Dead) -> Result<(), Failure> {
 
 async fn by_id(run: &Run, id: JobId, which: &Dead) -> Result<(), Failure> {
     let from_step = which.from_step.as_deref();
-    let redriven = match (from_step, which.new_id) {
-        (Some(step), new_id) if which.keep_steps => run.client.redrive_step(id, step, new_id).await,
-        (Some(step), new_id) => run.client.redrive_from_step(id, step, new_id).await,
-        (None, new_id) if which.keep_steps => run.client.redrive_keeping_steps(id, new_id).await,
-        (None, Some(new_id)) => run.client.redrive_as(id, new_id).await,
-        (None, None) => run.client.redrive(id).await,
-    };
-    let enqueued = redriven.map_err(|error| {
+    let redriven = run
+        .client
+        .redrive_with_warnings(id, which.new_id, from_step, which.keep_steps);
+    let (enqueued, warnings) = redriven.await.map_err(|error| {
         Failure::new(format!("redrive job {id}"), error)
             .if_unknown("the job may have been redriven; it is safe to retry the command")
     })?;
@@ -43,23 +39,12 @@ async fn by_id(run: &Run, id: JobId, which: &Dead) -> Result<(), Failure> {
                 .remark("--from-step does not change an earlier redrive; to start another, pass an unused --new-id");
         }
         run.output.remark("the job was already redriven as:");
-    } else if from_step.is_none() && !which.keep_steps {
-        warn_of_cleanup(run, id).await;
     }
-    run.output.text(jobs::enqueued(&enqueued), &enqueued.id.to_string());
+    let mut value = jobs::enqueued(&enqueued);
+    value["warnings"] = json!(warnings);
+    dead::print_warnings(run, &warnings);
+    run.output.text(value, &enqueued.id.to_string());
     Ok(())
-}
-
-/// Warns if a job that runs again has enqueued its `on_cancel` job, which may have undone the steps that it now skips.
-pub(crate) async fn warn_of_cleanup(run: &Run, id: JobId) {
-    // The warning is optional, so a failure of this call does not matter.
-    if let Ok(job) = run.client.get(id).await
-        && let Some(hook) = job.on_cancel.filter(|_| job.state == JobState::Cancelled)
-    {
-        run.output.remark(&format!(
-            "warning: job {id} runs again with its completed steps, although its on_cancel job {hook} may have undone its work"
-        ));
-    }
 }
 
 /// Starts a redrive of the jobs that match the filter, and waits for the result. Unlike `muster dead redrive`, it gives
@@ -141,8 +126,10 @@ async fn by_filter(run: &Run, which: Dead) -> Result<(), Failure> {
         "redriven_before": before,
         "not_redriven": done.not_revived,
         "skipped": done.skipped(),
+        "warnings": done.warnings,
     });
     dead::add_tenants(&mut value, &done);
+    dead::print_warnings(run, &done.warnings);
     run.output.text(value, &text);
     dead::report_skipped(run, &done);
     dead::report_missing(run, &done, left.jobs);

@@ -140,6 +140,7 @@ fn tenants_take_turns_in_a_redrive_and_a_purged_one_leaves_it() {
             left: 0,
             waits: "".into(),
             skipped: Vec::new(),
+            warnings: Vec::new(),
             tenant: Some(tenant),
         };
         bed.one(DeadCommand::Advance(Box::new(step)).into())

@@ -9,6 +9,7 @@ import { useLive } from '../live';
 import { Act, Card, Choice, Empty, Filter, May, Pill, Shown, Table, Title, To } from '../parts';
 import { address, go, param, tenant } from '../route';
 import type { DeadGroup, Explanation, Redrive } from '../types';
+import { warningTexts } from '../warnings';
 import { JobList } from './jobs';
 
 /** Letters of an error in a row. */
@@ -32,7 +33,7 @@ export const Redrives = ({ replays = false }) => {
         columns={[
           { head: 'Started', cell: (redrive) => ago(redrive.begunAt) },
           ...(redrives.some((redrive) => redrive.tenants) ? [{ head: 'Tenants', cell: (redrive: Redrive) => <RedriveTenants of={redrive} /> }] : []),
-          { head: 'State', cell: (redrive) => <>{state(redrive)} {redrive.waits && <small>{redrive.waits}</small>}</> },
+          { head: 'State', cell: (redrive) => <>{state(redrive)} {[redrive.waits, ...warningTexts(redrive.warnings)].map((text) => text && <small key={text}>{text}</small>)}</> },
           { head: done, cell: (redrive) => `${count(redrive.revived)}${number(redrive.limit) ? ` of at most ${count(redrive.limit)}` : ''}`, n: true },
           { head: 'Skipped', cell: (redrive) => count(redrive.notRevived), n: true },
           { head: 'Rate', cell: (redrive) => (redrive.rate ? perTime(redrive.rate) : 'unlimited'), wide: true },

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use muster_core::{
     BLOB_WAIT_MAX, Blob, Command, Core, DeadCommand, Encoding, Feature, JobId, JobRow, JobSpec, JobState, LogIndex,
-    Name, NewPayload, Payload, RedriveId, RedriveRow, RedriveStep, Refusal, Reply, SUPERSEDED, Seen, Skipped, Step,
-    TenantId,
+    Name, NewPayload, Payload, ReasonCount, Redrive, RedriveId, RedriveRow, RedriveStep, Refusal, Reply, SUPERSEDED,
+    Seen, Step, TenantId,
 };
 use muster_raft::{ProposeError, blocking};
 use tokio::time::{Instant, Sleep};
@@ -27,6 +27,7 @@ use crate::errors::Reason;
 use crate::errors::{Error, Violation};
 use crate::ids::IdGenerator;
 use crate::services::dead::merge::merged;
+use crate::services::jobs::redrive_warnings::{Handled, child_reordered, detached_from};
 
 /// The interval at which active redrives are polled, and the delay after an error.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -42,6 +43,8 @@ const PART_AFTER_BLOCKED: u32 = 50;
 const COPIES_MAX: usize = 16;
 /// The share of [`BYTES_MAX`] that the lookup of a child job uses, so that one part has at most 2,000 lookups.
 const LOOKUP_COST: usize = BYTES_MAX / 2_000;
+/// The share of [`BYTES_MAX`] that the lookup of a parent uses, whose steps can have several megabytes.
+const PARENT_COST: usize = BYTES_MAX / 100;
 /// The maximum number of jobs with the same ordering key in one part of a bulk redrive. Each is proposed only after the
 /// previous one was accepted.
 const ROUNDS_MAX: usize = 16;
@@ -238,7 +241,8 @@ impl Api {
             Some(last) => Some(visits[last].position),
             None => Some(row.seen),
         };
-        for visit in &visits[..settled] {
+        for visit in &mut visits[..settled] {
+            tried.warn(visit);
             copies.remove(&what.new_id(visit.job));
             if let Some(error) = &visit.skipped {
                 tried.skip(visit.job, error);
@@ -273,7 +277,9 @@ impl Api {
         {
             // A superseded job never starts a new part, because it can share its position with the previous job.
             if superseded.is_some() {
+                let is_restarted = matches!(superseded, Some(Error::SupersededChild { .. }));
                 visits.push(Visit {
+                    warnings: child_reordered(&job).filter(|_| is_restarted).into_iter().collect(),
                     position,
                     job: job.spec.id,
                     round: 0,
@@ -323,10 +329,19 @@ impl Api {
                     spec = Err(Error::PayloadLost(job.spec.id));
                 }
             }
+            let mut warnings = Vec::new();
+            if let Some(new) = spec
+                .as_ref()
+                .ok()
+                .filter(|_| !row.what.replay && self.has(Feature::RedriveWarnings))
+            {
+                warnings = self.redrive_warnings(&job, new, handled(&row.what), deadline).await;
+            }
             visits.push(Visit {
                 position,
                 job: job.spec.id,
                 round,
+                warnings,
                 skipped: spec.as_ref().err().cloned(),
                 spec: spec.ok(),
             });
@@ -374,7 +389,10 @@ impl Api {
                         visit.spec = None;
                         if let Reply::Refused(refusal) = reply {
                             visit.skipped = Some(refusal.into());
+                            visit.warnings.clear();
                         }
+                        // A later part does not visit an accepted job again, even if it starts before that job.
+                        tried.warn(visit);
                     }
                     Err(error @ ProposeError::Unknown { .. }) => return Err(error.into()),
                     Err(error) => tried.waits = shortened(&error.to_string()),
@@ -402,6 +420,14 @@ impl Api {
             _ => text.clone(),
         };
         let waits_for = located(&tried.waits);
+        let recorded = |counts: &[ReasonCount], feature| {
+            let counts = counts.iter().filter(|_| self.has(feature));
+            let locate = |count: &ReasonCount| ReasonCount {
+                message: located(&shortened(&count.message)),
+                ..count.clone()
+            };
+            counts.map(locate).collect()
+        };
         if to == Some(row.seen) && waits_for == row.waits && tried.jobs == 0 && row.remaining.len() <= 1 {
             return Ok(PartOutcome::Blocked);
         }
@@ -413,15 +439,8 @@ impl Api {
             left: tried.skipped.iter().map(|skipped| skipped.jobs as u32).sum(),
             waits: waits_for,
             tenant,
-            skipped: if self.has(Feature::RedriveSkipReasons) {
-                let skipped = tried.skipped.iter().map(|skipped| Skipped {
-                    message: located(&skipped.message),
-                    ..skipped.clone()
-                });
-                skipped.collect()
-            } else {
-                Vec::new()
-            },
+            skipped: recorded(&tried.skipped, Feature::RedriveSkipReasons),
+            warnings: recorded(&tried.warnings, Feature::RedriveWarnings),
         };
         // A rejection means that the redrive was stopped, or that another leader has advanced it.
         self.raft()
@@ -441,6 +460,8 @@ struct Visit {
     /// The new job that redrives this one, until it is accepted or skipped.
     spec: Option<JobSpec>,
     skipped: Option<Error>,
+    /// The warnings that have yet to be added to the part's result.
+    warnings: Vec<ReasonCount>,
 }
 
 impl Visit {
@@ -456,7 +477,8 @@ impl Visit {
 struct PartResult {
     /// The number of jobs that count towards the redrive's rate limit.
     jobs: u32,
-    skipped: Vec<Skipped>,
+    skipped: Vec<ReasonCount>,
+    warnings: Vec<ReasonCount>,
     /// The reason why the remaining jobs are blocked, or empty if they are not.
     waits: Name,
 }
@@ -464,13 +486,26 @@ struct PartResult {
 impl PartResult {
     fn skip(&mut self, job: JobId, error: &Error) {
         let item = error.item();
-        let skipped = Skipped {
+        let skipped = ReasonCount {
             reason: item.reason.into(),
             jobs: 1,
             job,
-            message: shortened(&item.message),
+            message: item.message.into(),
         };
         skipped.add_to(&mut self.skipped);
+    }
+
+    fn warn(&mut self, visit: &mut Visit) {
+        for warning in visit.warnings.drain(..) {
+            warning.add_to(&mut self.warnings);
+        }
+    }
+}
+
+fn handled(redrive: &Redrive) -> Handled {
+    Handled {
+        newer_jobs: redrive.skip_superseded,
+        hooks: redrive.skip_superseded || redrive.keep_steps,
     }
 }
 
@@ -481,7 +516,7 @@ fn cost(spec: &JobSpec) -> usize {
         .blob()
         .map_or(0, |blob| (blob.bytes as usize).max(BYTES_MAX / COPIES_MAX));
     let steps = spec.extras.iter().flat_map(|extras| &extras.steps);
-    let lookups = spec.unsettled_children().len() * LOOKUP_COST;
+    let lookups = spec.unsettled_children().len() * LOOKUP_COST + detached_from(spec).map_or(0, |_| PARENT_COST);
     let function = spec.extras.as_ref().and_then(|extras| extras.function.as_deref());
     let events = function.map_or(0, muster_core::FunctionState::events_bytes);
     spec.payload.data.len() + copied + events + steps.map(Step::encoded_bytes).sum::<usize>() + lookups

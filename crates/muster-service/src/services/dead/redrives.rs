@@ -1,7 +1,7 @@
 //! Starts, lists and stops bulk redrives.
 
 use bytes::Bytes;
-use muster_core::{DeadCommand, JobFilter, JobState, NewPayload, Redrive, RedriveId, RedriveRow, Right, Skipped};
+use muster_core::{DeadCommand, JobFilter, JobState, NewPayload, ReasonCount, Redrive, RedriveId, RedriveRow, Right};
 use muster_proto::v1;
 use muster_store::StateStore;
 
@@ -13,6 +13,7 @@ use crate::convert::groups::group_name;
 use crate::convert::{self, TimeOfDay};
 use crate::errors::Reason;
 use crate::errors::{Error, Violation};
+use crate::services::jobs::redrive_warnings::warnings_to_proto;
 use crate::validate::{self, Context};
 
 /// The maximum number of tenants whose jobs one redrive processes.
@@ -209,10 +210,11 @@ fn redrive_to_proto(row: &RedriveRow, time: TimeOfDay) -> v1::Redrive {
             .unwrap_or_default(),
         remaining_tenants: Vec::new(),
         remaining_tenant_count: row.remaining.len() as u64,
+        warnings: warnings_to_proto(&row.warnings),
     }
 }
 
-fn skipped(skipped: &Skipped) -> v1::SkippedJobs {
+fn skipped(skipped: &ReasonCount) -> v1::SkippedJobs {
     v1::SkippedJobs {
         reason: skipped.reason.to_string(),
         jobs: skipped.jobs,

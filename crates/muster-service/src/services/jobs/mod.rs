@@ -12,6 +12,7 @@ pub(crate) mod list;
 pub(crate) mod operate;
 pub(crate) mod priority;
 pub(crate) mod redrive;
+pub(crate) mod redrive_warnings;
 mod scans;
 pub(crate) mod selection;
 pub(crate) mod signal;

@@ -1,9 +1,10 @@
 //! Redrives a job that finished unsuccessfully.
 
 use muster_core::ranges::STEP_NAME_MAX;
-use muster_core::{Command, Core, Enqueued, JobId, LogIndex, Refusal, Reply};
+use muster_core::{Command, Core, Enqueued, JobId, JobRow, JobSpec, LogIndex, ReasonCount, Refusal, Reply};
 use muster_proto::v1;
 
+use super::redrive_warnings::{Handled, warnings_to_proto};
 use crate::admission::pending::count_accepted;
 use crate::admission::search::unless_stale;
 use crate::api::{Api, unexpected};
@@ -24,9 +25,10 @@ impl Api {
         let (caller, request) = (&caller, &request);
         let attempt =
             |(), applied| async move { unless_stale(self.redrive_once(caller, from, new_id, request, applied).await) };
-        let job = self.search_and_propose(caller.deadline, (), attempt).await?;
+        let (job, warnings) = self.search_and_propose(caller.deadline, (), attempt).await?;
         Ok(v1::RedriveJobResponse {
             job: Some(convert::enqueued(&job)),
+            warnings: warnings_to_proto(if job.existed { &[] } else { &warnings }),
         })
     }
 
@@ -37,7 +39,7 @@ impl Api {
         new_id: Option<JobId>,
         request: &v1::RedriveJobRequest,
         applied: LogIndex,
-    ) -> Result<Enqueued, Error> {
+    ) -> Result<(Enqueued, Vec<ReasonCount>), Error> {
         // The seed comes from the request id, so a retry of the call can recognise the job that its first attempt
         // created.
         let (seed, deadline) = (caller.request.0 as u64, caller.deadline);
@@ -53,6 +55,17 @@ impl Api {
         if let Some(workflow) = dead.retried_with(id) {
             return Err(Error::JobOfWorkflow { job: from, workflow });
         }
+        let build = || {
+            with_steps(
+                &dead,
+                dead.redriven(id, seed, applied, self.raft().read(Core::level)),
+                request,
+            )
+        };
+        let handled = Handled {
+            newer_jobs: false,
+            hooks: request.keep_steps || !request.from_step.is_empty(),
+        };
         // Without `new_id`, a job is redriven only once, even if the first redrive used a custom id.
         let earlier = new_id.or(dead.redriven_as).unwrap_or(id);
         if let Some(first) = self.find_known_job(tenant, earlier, deadline).await? {
@@ -60,24 +73,23 @@ impl Api {
                 let what = "new_id".into();
                 return Err(Refusal::Conflict { first: earlier, what }.into());
             }
-            return Ok(Enqueued {
+            let job = Enqueued {
                 job: earlier,
                 state: first.state,
                 existed: first.seed != seed,
                 sequence: 0,
+            };
+            // The response to the call's first attempt may have been lost.
+            return Ok(match build() {
+                Ok(spec) if !job.existed => (job, self.redrive_warnings(&dead, &spec, handled, deadline).await),
+                _ => (job, Vec::new()),
             });
         }
         self.check_parent_can_adopt(&dead, deadline).await?;
-        let mut spec = Box::new(dead.redriven(id, seed, applied, self.raft().read(Core::level)));
-        if !request.from_step.is_empty() && request.keep_steps {
-            spec.retry_step(&request.from_step).map_err(Violation::from)?;
-        } else if !request.from_step.is_empty() {
-            spec.restart_from_step(&request.from_step).map_err(Violation::from)?;
-        } else if dead.may_have_undone_steps() && !request.keep_steps {
-            return Err(Error::FailureHandled(from));
-        }
+        let mut spec = build()?;
         self.check_hooks_finished(&dead, deadline).await?;
         self.settle_children(tenant, &mut spec, deadline).await?;
+        let warnings = self.redrive_warnings(&dead, &spec, handled, deadline).await;
         if !self.copy_payload(&mut spec, deadline).await? {
             return Err(Error::PayloadLost(from));
         }
@@ -88,9 +100,21 @@ impl Api {
                     && (self.linearize(deadline).await.is_err()
                         || !self.was_created_with_seed(tenant, id, seed, deadline).await);
                 count_accepted(u64::from(!job.existed));
-                Ok(job)
+                Ok((job, warnings))
             }
             other => Err(unexpected(&other)),
         }
     }
+}
+
+/// Applies the request's choice of steps to `spec`, the redrive of `dead`.
+fn with_steps(dead: &JobRow, mut spec: JobSpec, request: &v1::RedriveJobRequest) -> Result<Box<JobSpec>, Error> {
+    if !request.from_step.is_empty() && request.keep_steps {
+        spec.retry_step(&request.from_step).map_err(Violation::from)?;
+    } else if !request.from_step.is_empty() {
+        spec.restart_from_step(&request.from_step).map_err(Violation::from)?;
+    } else if dead.may_have_undone_steps() && !request.keep_steps {
+        return Err(Error::FailureHandled(dead.spec.id));
+    }
+    Ok(Box::new(spec))
 }

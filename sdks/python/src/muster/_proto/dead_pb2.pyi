@@ -95,7 +95,7 @@ class StartRedriveResponse(_message.Message):
     def __init__(self, id: _Optional[str] = ...) -> None: ...
 
 class Redrive(_message.Message):
-    __slots__ = ("id", "jobs", "rate", "limit", "revived", "not_revived", "waits", "begun_at", "ended_at", "stopped", "skipped", "replay", "tenants", "remaining_tenants", "remaining_tenant_count")
+    __slots__ = ("id", "jobs", "rate", "limit", "revived", "not_revived", "waits", "begun_at", "ended_at", "stopped", "skipped", "replay", "tenants", "remaining_tenants", "remaining_tenant_count", "warnings")
     ID_FIELD_NUMBER: _ClassVar[int]
     JOBS_FIELD_NUMBER: _ClassVar[int]
     RATE_FIELD_NUMBER: _ClassVar[int]
@@ -111,6 +111,7 @@ class Redrive(_message.Message):
     TENANTS_FIELD_NUMBER: _ClassVar[int]
     REMAINING_TENANTS_FIELD_NUMBER: _ClassVar[int]
     REMAINING_TENANT_COUNT_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     id: str
     jobs: _history_pb2.EndedJobs
     rate: _limits_pb2.RateLimit
@@ -126,7 +127,8 @@ class Redrive(_message.Message):
     tenants: str
     remaining_tenants: _containers.RepeatedScalarFieldContainer[str]
     remaining_tenant_count: int
-    def __init__(self, id: _Optional[str] = ..., jobs: _Optional[_Union[_history_pb2.EndedJobs, _Mapping]] = ..., rate: _Optional[_Union[_limits_pb2.RateLimit, _Mapping]] = ..., limit: _Optional[int] = ..., revived: _Optional[int] = ..., not_revived: _Optional[int] = ..., waits: _Optional[str] = ..., begun_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., stopped: bool = ..., skipped: _Optional[_Iterable[_Union[SkippedJobs, _Mapping]]] = ..., replay: bool = ..., tenants: _Optional[str] = ..., remaining_tenants: _Optional[_Iterable[str]] = ..., remaining_tenant_count: _Optional[int] = ...) -> None: ...
+    warnings: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.RedriveWarning]
+    def __init__(self, id: _Optional[str] = ..., jobs: _Optional[_Union[_history_pb2.EndedJobs, _Mapping]] = ..., rate: _Optional[_Union[_limits_pb2.RateLimit, _Mapping]] = ..., limit: _Optional[int] = ..., revived: _Optional[int] = ..., not_revived: _Optional[int] = ..., waits: _Optional[str] = ..., begun_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., ended_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., stopped: bool = ..., skipped: _Optional[_Iterable[_Union[SkippedJobs, _Mapping]]] = ..., replay: bool = ..., tenants: _Optional[str] = ..., remaining_tenants: _Optional[_Iterable[str]] = ..., remaining_tenant_count: _Optional[int] = ..., warnings: _Optional[_Iterable[_Union[_jobs_pb2.RedriveWarning, _Mapping]]] = ...) -> None: ...
 
 class SkippedJobs(_message.Message):
     __slots__ = ("reason", "jobs", "job_id", "message")

@@ -1385,10 +1385,24 @@ class RedriveJobRequest(_message.Message):
     def __init__(self, id: _Optional[str] = ..., new_id: _Optional[str] = ..., from_step: _Optional[str] = ..., keep_steps: bool = ...) -> None: ...
 
 class RedriveJobResponse(_message.Message):
-    __slots__ = ("job",)
+    __slots__ = ("job", "warnings")
     JOB_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     job: Enqueued
-    def __init__(self, job: _Optional[_Union[Enqueued, _Mapping]] = ...) -> None: ...
+    warnings: _containers.RepeatedCompositeFieldContainer[RedriveWarning]
+    def __init__(self, job: _Optional[_Union[Enqueued, _Mapping]] = ..., warnings: _Optional[_Iterable[_Union[RedriveWarning, _Mapping]]] = ...) -> None: ...
+
+class RedriveWarning(_message.Message):
+    __slots__ = ("reason", "jobs", "job_id", "message")
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    JOBS_FIELD_NUMBER: _ClassVar[int]
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    reason: str
+    jobs: int
+    job_id: str
+    message: str
+    def __init__(self, reason: _Optional[str] = ..., jobs: _Optional[int] = ..., job_id: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
 
 class SignalJobRequest(_message.Message):
     __slots__ = ("id", "name", "payload", "signal_id")

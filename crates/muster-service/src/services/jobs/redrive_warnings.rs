@@ -1,0 +1,141 @@
+//! Finds the state that a redrive cannot restore. Redrives by id and bulk redrives both report it.
+
+use muster_core::{JobId, JobRow, JobSpec, JobState, OnConflict, ReasonCount, SUPERSEDED, Step, StepSource, StepState};
+use muster_proto::v1;
+use tokio::time::Instant;
+
+use crate::api::Api;
+
+/// The warnings that the caller's options have made unnecessary.
+#[derive(Clone, Copy)]
+pub(crate) struct Handled {
+    /// The redrive skips jobs whose unique key has a newer job.
+    pub(crate) newer_jobs: bool,
+    /// The caller has specified how to treat a job whose hook has run.
+    pub(crate) hooks: bool,
+}
+
+impl Api {
+    /// Returns the warnings for running `job` again as `redrive`.
+    pub(crate) async fn redrive_warnings(
+        &self,
+        job: &JobRow,
+        redrive: &JobSpec,
+        handled: Handled,
+        deadline: Instant,
+    ) -> Vec<ReasonCount> {
+        let warnings = [
+            older_payload(job).filter(|_| !handled.newer_jobs),
+            cancellation_handled(job).filter(|_| !handled.hooks),
+            signals_discarded(job, redrive),
+            event_missed(job, redrive),
+            self.parent_notified(job, deadline).await,
+        ];
+        warnings.into_iter().flatten().collect()
+    }
+
+    /// Only a detached child can be redriven while its parent continues.
+    async fn parent_notified(&self, job: &JobRow, deadline: Instant) -> Option<ReasonCount> {
+        // A failed lookup must not prevent the redrive.
+        let latest = self.latest_run(job.tenant, detached_from(&job.spec)?, deadline).await;
+        // The redrive of a cancelled parent adopts the new job.
+        let parent = latest.ok()??.row.filter(|row| row.state != JobState::Cancelled)?;
+        let id = job.spec.id;
+        let has_failed = |step: &Step| step.child() == Some(id) && step.state == StepState::Failed;
+        parent.steps.iter().any(has_failed).then(|| {
+            let message = format!(
+                "job {id} runs again, but its parent {} has already received its failure and may have acted on it",
+                parent.spec.id
+            );
+            warning("PARENT_NOTIFIED", id, &message)
+        })
+    }
+}
+
+/// Returns the parent whose step started this job as a detached child.
+pub(crate) fn detached_from(spec: &JobSpec) -> Option<JobId> {
+    let is_detached = spec.parent_step().is_some() && spec.owning_parent().is_none();
+    spec.parent().filter(|_| is_detached)
+}
+
+fn warning(reason: &str, job: JobId, message: &str) -> ReasonCount {
+    ReasonCount {
+        reason: reason.into(),
+        jobs: 1,
+        job,
+        message: message.into(),
+    }
+}
+
+/// The history has no index of unique keys, so this warns of every job whose conflict policy prefers newer payloads.
+fn older_payload(job: &JobRow) -> Option<ReasonCount> {
+    let (id, policy) = (job.spec.id, job.spec.unique()?.on_conflict);
+    let was_superseded = job.error.as_ref().is_some_and(|error| &*error.class == SUPERSEDED);
+    (policy.changes_holder() || policy == OnConflict::Supersede || was_superseded).then(|| {
+        let message = format!(
+            "job {id} runs again with its old payload, even if a newer job with its unique key has run; a bulk redrive \
+             with --skip-superseded skips such jobs"
+        );
+        warning("OLDER_PAYLOAD", id, &message)
+    })
+}
+
+fn cancellation_handled(job: &JobRow) -> Option<ReasonCount> {
+    let (id, hook) = (job.spec.id, job.spec.extras.as_ref()?.on_cancel.as_ref()?.id);
+    // A replay that no worker received enqueues no hook.
+    let has_hook = !job.spec.is_replay() || !job.past.is_empty();
+    (job.state == JobState::Cancelled && has_hook).then(|| {
+        let message =
+            format!("job {id} runs again, although its on_cancel job {hook} may already have compensated for it");
+        warning("CANCELLATION_HANDLED", id, &message)
+    })
+}
+
+fn signals_discarded(job: &JobRow, redrive: &JobSpec) -> Option<ReasonCount> {
+    let count = |steps: &[Step]| steps.iter().filter(|step| step.has_signal()).count();
+    let (id, all) = (job.spec.id, count(&job.steps));
+    let discarded = all.saturating_sub(count(redrive.inherited_steps()));
+    (discarded > 0).then(|| {
+        let message = format!(
+            "job {id} runs again without {discarded} of its {all} signal(s); `muster job get {id}` lists the signals, so \
+             that you can send them again"
+        );
+        warning("SIGNALS_DISCARDED", id, &message)
+    })
+}
+
+fn event_missed(job: &JobRow, redrive: &JobSpec) -> Option<ReasonCount> {
+    let is_kept = |step: &Step| redrive.inherited_steps().iter().any(|kept| kept.id() == step.id());
+    let awaited_by_step = job.steps.iter().find_map(|step| match &step.source {
+        StepSource::Event { name, .. } if step.is_pending() || !is_kept(step) => Some(name),
+        _ => None,
+    });
+    let awaited_by_job = redrive.wait().filter(|wait| !wait.over).map(|wait| &wait.name);
+    let (id, event) = (job.spec.id, awaited_by_step.or(awaited_by_job)?);
+    let message = format!(
+        "job {id} waits for the event {event:?} again; if it has already been published and is not retained, \
+         publish it again"
+    );
+    Some(warning("EVENT_MISSED", id, &message))
+}
+
+/// Returns the warning for a child that an undo leaves to its restored parent.
+pub(crate) fn child_reordered(child: &JobRow) -> Option<ReasonCount> {
+    let id = child.spec.id;
+    child.spec.ordering.as_ref().map(|_| {
+        let message = format!(
+            "job {id} returns to its ordering key only when its parent starts it again, so later jobs can overtake it"
+        );
+        warning("CHILD_REORDERED", id, &message)
+    })
+}
+
+pub(crate) fn warnings_to_proto(warnings: &[ReasonCount]) -> Vec<v1::RedriveWarning> {
+    let convert = |count: &ReasonCount| v1::RedriveWarning {
+        reason: count.reason.to_string(),
+        jobs: count.jobs,
+        job_id: count.job.to_string(),
+        message: count.message.to_string(),
+    };
+    warnings.iter().map(convert).collect()
+}

@@ -1,0 +1,96 @@
+//! Tests that every kind of redrive reports the state that it cannot restore.
+
+use super::commands::{muster, muster_json};
+use super::*;
+
+const UNDO: &str = "job redrive --state cancelled --ended-after 2029-01-01T00:00:00Z";
+
+/// Runs a command, and returns the reason and the number of jobs of each warning.
+async fn warnings(node: &Node, line: &str) -> Vec<String> {
+    let output = muster_json(node, line).await;
+    let describe = |warning: &Value| format!("{} {}", warning["reason"].as_str().unwrap(), warning["jobs"]);
+    output["warnings"].as_array().unwrap().iter().map(describe).collect()
+}
+
+fn event() -> Value {
+    json!({ "name": "paid", "event": { "name": "order.paid", "key": "17" } })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn redrive_from_a_step_reports_a_discarded_event() {
+    let (_server, node) = start().await;
+    Run::begin(&node, "order").await.wait_for(&[event()]).await;
+    muster_json(&node, "event publish order.paid --key 17").await;
+    let run = Run::next(&node, "order").await;
+    run.die(&[]).await;
+    let line = format!("job redrive {} --from-step paid", run.id());
+    assert_eq!(warnings(&node, &line).await, ["EVENT_MISSED 1"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn redrive_from_a_step_reports_discarded_signals() {
+    let (_server, node) = start().await;
+    let run = Run::begin(&node, "order").await;
+    let signal = format!("job signal {} note", run.id());
+    for step in ["reserve", "charge"] {
+        muster_json(&node, &signal).await;
+        run.keep(step).await;
+    }
+    run.die(&[]).await;
+    let from_step = |step, number| {
+        let new_id = format!("0190a5d2-0000-7000-8000-00000000000{number}");
+        format!("job redrive {} --from-step {step} --new-id {new_id}", run.id())
+    };
+    assert!(warnings(&node, &from_step("charge", 1)).await.is_empty());
+    let output = muster(&node, &from_step("reserve", 2)).await.assert_success();
+    assert!(output.stderr.contains("without 1 of its 2 signal(s)"), "{output:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reopened_waits_for_events_are_reported() {
+    let (_server, node) = start().await;
+    Run::begin(&node, "order").await.wait_for(&[event()]).await;
+    Run::begin(&node, "order").await.wait_for(&[timer("nap", "60s")]).await;
+    node.enqueue([json!({ "kind": "order", "waitFor": { "name": "order.paid" } })])
+        .await;
+    muster_json(&node, "job cancel --kind order").await;
+    assert_eq!(warnings(&node, UNDO).await, ["EVENT_MISSED 2"]);
+
+    let members = json!([
+        { "name": "ship", "job": { "kind": "ship" } },
+        { "name": "bill", "job": { "kind": "bill", "waitFor": { "name": "order.shipped" } } },
+    ]);
+    let workflow = node
+        .call("WorkflowService/RunWorkflow", json!({ "jobs": members }))
+        .await;
+    let id = workflow["id"].as_str().unwrap();
+    Run::next(&node, "ship").await.wait_for(&[event()]).await;
+    muster_json(&node, &format!("workflow cancel {id}")).await;
+    let output = muster(&node, &format!("workflow retry {id}")).await.assert_success();
+    for event in ["\"order.paid\"", "\"order.shipped\""] {
+        assert!(output.stderr.contains(event), "{output:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn undo_reports_a_cancellation_that_a_parent_has_received() {
+    let (_server, node) = start().await;
+    let mut mail = child("mail");
+    mail["child"]["detach"] = json!(true);
+    Run::begin(&node, "order").await.wait_for(&[mail.clone()]).await;
+    let finished = Run::begin(&node, "order").await;
+    finished.open(&[mail]).await;
+    finished.succeed(json!("done")).await;
+    muster_json(&node, "job cancel --kind mail").await;
+    assert_eq!(warnings(&node, UNDO).await, ["PARENT_NOTIFIED 1"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn undo_reports_a_child_that_loses_its_position() {
+    let (_server, node) = start().await;
+    let mut post = child("post");
+    post["child"]["job"]["orderingKey"] = json!("account");
+    Run::begin(&node, "order").await.wait_for(&[post, child("mail")]).await;
+    muster_json(&node, "job cancel --queue default").await;
+    assert_eq!(warnings(&node, UNDO).await, ["CHILD_REORDERED 1"]);
+}
