@@ -84,6 +84,10 @@ pub struct Redrive {
     /// Also redrive the jobs whose --on-failure job may have undone their steps, and keep those steps
     #[arg(long)]
     keep_steps: bool,
+    /// Skip the jobs whose unique key has a newer job that matches or has run, and treat hooks and children as an undo
+    /// does. Jobs with a unique key or a parent are then redriven last, oldest first
+    #[arg(long)]
+    skip_superseded: bool,
     /// Only count the matching jobs
     #[arg(long)]
     dry_run: bool,
@@ -177,8 +181,8 @@ async fn redrive(run: &Run, args: Redrive) -> Result<(), Failure> {
         report_dry_run(run, count);
         return Ok(());
     }
-    if payload.is_some() {
-        // With a keyring, the payload is encrypted for a specific kind.
+    if payload.is_some() || args.skip_superseded {
+        // With a keyring, the payload is encrypted for a specific kind. The search for newer jobs needs only that kind too.
         jobs.kind = kind(run, jobs.group.as_deref()).await?;
     }
     let redrive = NewRedrive {
@@ -190,6 +194,7 @@ async fn redrive(run: &Run, args: Redrive) -> Result<(), Failure> {
     };
     let mut options = RedriveOptions::default();
     options.keep_steps = args.keep_steps;
+    options.skip_superseded = args.skip_superseded;
     options.tenants = args.tenants.get().map(str::to_owned);
     let started = run.client.start_redrive_with(&redrive, &options).await;
     let id = started.map_err(|error| {

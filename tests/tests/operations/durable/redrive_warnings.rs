@@ -16,6 +16,65 @@ fn event() -> Value {
     json!({ "name": "paid", "event": { "name": "order.paid", "key": "17" } })
 }
 
+/// Runs a debounced job with this unique key, and returns its id.
+async fn index(node: &Node, key: &str, error: Option<&str>) -> String {
+    let unique = json!({ "key": key, "onConflict": "ON_CONFLICT_DEBOUNCE" });
+    let job = json!({ "kind": "index", "unique": unique, "maxAttempts": 1 });
+    let id = node.enqueue([job]).await.remove(0);
+    assert_eq!(node.run("index", error).await.len(), 1);
+    id
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn older_payload_is_skipped_on_request_and_otherwise_reported() {
+    let (server, node) = start().await;
+    let mut dead = Vec::new();
+    for key in ["a", "b", "c", "d"] {
+        dead.push(index(&node, key, Some("Broken")).await);
+    }
+    for key in ["a", "b", "c"] {
+        index(&node, key, None).await;
+    }
+    advance(&server, MINUTE).await;
+    let groups = muster_json(&node, "dead groups").await;
+    let by_group = format!("dead redrive --group {}", groups[0]["group"].as_str().unwrap());
+    for (line, field, redriven) in [
+        (by_group.as_str(), "revived", 1),
+        ("job redrive --kind index", "redriven", 0),
+    ] {
+        let output = muster_json(&node, &format!("{line} --skip-superseded")).await;
+        assert_eq!((&output[field], &output["warnings"]), (&json!(redriven), &json!([])));
+        assert_eq!(output["skipped"][0]["jobs"], 3, "{output}");
+    }
+    assert_eq!(
+        node.job(&dead[3]).await["redrivenAs"],
+        Run::next(&node, "index").await.id()
+    );
+
+    let by_id = format!("job redrive {}", dead[0]);
+    assert_eq!(warnings(&node, &by_id).await, ["OLDER_PAYLOAD 1"]);
+    assert!(warnings(&node, &by_id).await.is_empty());
+    let text = "warning for 2 jobs, for example: job";
+    for line in [by_group.as_str(), "dead redrives"] {
+        let output = muster(&node, line).await.assert_success();
+        assert!(output.stderr.contains(text), "{output:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn redrive_of_an_older_payload_does_not_supersede_a_newer_job() {
+    let (_server, node) = start().await;
+    let older = index(&node, "a", Some("Broken")).await;
+    let newer = index(&node, "a", Some("Broken")).await;
+    redrive(&node, json!({ "id": older })).await;
+    Run::next(&node, "index").await.die(&[]).await;
+    muster_json(&node, "job redrive --kind index --skip-superseded").await;
+    assert_eq!(
+        node.job(&newer).await["redrivenAs"],
+        Run::next(&node, "index").await.id()
+    );
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn redrive_from_a_step_reports_a_discarded_event() {
     let (_server, node) = start().await;

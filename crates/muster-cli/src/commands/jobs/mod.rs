@@ -4,7 +4,7 @@ pub(crate) mod cancel;
 pub(crate) mod enqueue;
 pub(crate) mod logs;
 pub(crate) mod operate;
-pub(crate) mod redrive;
+mod redrive;
 mod replay;
 mod signal;
 mod signal_with_start;
@@ -210,7 +210,7 @@ impl Which {
 pub struct Dead {
     /// Job id
     #[arg(conflicts_with_all = JobFilter::ARGS, conflicts_with_all = FinishTime::ARGS)]
-    #[arg(conflicts_with_all = ["limit", "tenants", "rate", "dry_run", "no_wait"])]
+    #[arg(conflicts_with_all = ["limit", "tenants", "rate", "dry_run", "no_wait", "skip_superseded"])]
     pub(super) id: Option<JobId>,
     /// Id for the new job; required only to redrive the same job a second time
     #[arg(long, requires = "id")]
@@ -223,6 +223,10 @@ pub struct Dead {
     /// that failed step again
     #[arg(long)]
     pub(super) keep_steps: bool,
+    /// Skip the jobs whose unique key has a newer job that matches or has run, and treat hooks and children as an undo
+    /// does. Jobs with a unique key or a parent are then redriven last, oldest first
+    #[arg(long)]
+    pub(super) skip_superseded: bool,
     #[command(flatten)]
     pub(super) filter: JobFilter,
     /// Redrive at most this many: the newest jobs without an ordering key, then the earliest with one

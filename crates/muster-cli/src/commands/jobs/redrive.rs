@@ -56,7 +56,7 @@ async fn by_filter(run: &Run, which: Dead) -> Result<(), Failure> {
     if jobs.states.is_empty() {
         jobs.states = vec![JobState::Dead];
     }
-    let is_undo = jobs.states.contains(&JobState::Cancelled) && jobs.ended_from.is_some();
+    let is_undo = jobs.states.contains(&JobState::Cancelled) && (jobs.ended_from.is_some() || which.skip_superseded);
     if is_undo {
         if !which.dry_run {
             await_stopping_jobs(run, &jobs, tenants).await?;
@@ -94,7 +94,7 @@ async fn by_filter(run: &Run, which: Dead) -> Result<(), Failure> {
     };
     let mut options = RedriveOptions::default();
     options.keep_steps = which.keep_steps;
-    options.skip_superseded = is_undo;
+    options.skip_superseded = is_undo || which.skip_superseded;
     options.tenants = tenants.map(str::to_owned);
     let id = client.start_redrive_with(&redrive, &options).await.map_err(failed)?;
     if which.no_wait {

@@ -97,7 +97,10 @@ impl Sorting {
             let compared = with_redriven(&filter, &row.what);
             let (found, next) = store.history_list(row.tenant, &compared, self.cursor, READ_MIN, HISTORY_BUDGET)?;
             for job in found.iter().filter(|job| is_sorted(job, &row.what, newest_only)) {
-                let unique = key_of(job).filter(|_| newest_only).map(|key| (key, recency_of(job)));
+                let unique = match key_of(job).filter(|_| newest_only) {
+                    Some(key) => Some((key, recency_of(store, job, &row.what)?)),
+                    None => None,
+                };
                 self.insert(dir, job.first_sequence(), job.spec.id, unique)
                     .map_err(failed)?;
             }

@@ -56,7 +56,7 @@ impl Recent {
                 }
                 if job.started_at != 0 && !job.spec.is_replay() && job.spec.unique().is_some() {
                     self.first_relevant = Some(job.changed_index.min(self.first_relevant.unwrap_or(LogIndex::MAX)));
-                    newest.observe(job);
+                    newest.observe(store, job, &row.what)?;
                 }
             }
             if self.cursor.is_none() {
@@ -69,9 +69,9 @@ impl Recent {
 }
 
 /// Returns whether the job finished before the replay started and, if the replay is limited to the jobs of an earlier
-/// count, before that count. For the undo of a cancellation, every job since the cancellation is recent.
+/// count, before that count. With `skip_superseded`, every job since the start of the filter's period is recent.
 fn precedes_replay(job: &JobRow, replay: &RedriveRow) -> bool {
-    if replay.what.skip_superseded && replay.what.jobs.ended_from != 0 {
+    if replay.what.skip_superseded {
         return job.ended_at < replay.what.jobs.ended_from;
     }
     match replay.what.jobs.as_of {

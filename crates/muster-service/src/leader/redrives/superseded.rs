@@ -11,6 +11,7 @@ use muster_core::{JobFilter, JobId, JobRow, JobState, Redrive};
 use muster_store::StateStore;
 
 use crate::errors::Error;
+use crate::services::jobs::lineage::RUNS_MAX;
 
 /// The hash of a unique key and of its scope within a tenant, which is the job kind.
 pub(super) type Key = u128;
@@ -28,8 +29,19 @@ pub(super) fn key_of(job: &JobRow) -> Option<Key> {
     Some(Key::from_le_bytes(bytes))
 }
 
-pub(super) fn recency_of(job: &JobRow) -> Recency {
-    u128::from(!job.spec.is_replay()) << 64 | u128::from(job.first_sequence())
+/// With `skip_superseded`, a redrive is as old as the first run that had its payload. Blocks on the disk.
+pub(super) fn recency_of(store: &StateStore, job: &JobRow, redrive: &Redrive) -> muster_store::Result<Recency> {
+    let mut first = job.first_sequence();
+    let mut earlier = job.redriven_from.filter(|_| redrive.skip_superseded);
+    for _ in 0..RUNS_MAX {
+        let run = earlier.map(|id| store.history_job(id)).transpose()?.flatten();
+        let Some(run) = run.filter(|run| run.spec.payload == job.spec.payload) else {
+            break;
+        };
+        (first, earlier) = (run.first_sequence(), run.redriven_from);
+    }
+    // Sequence numbers have fewer than 63 bits.
+    Ok(u128::from(!job.spec.is_replay()) << 126 | u128::from(first) << 63 | u128::from(job.first_sequence()))
 }
 
 /// The newest job found so far for each of a fixed set of unique keys.
@@ -47,14 +59,14 @@ impl Newest {
 
     /// Records `job` if it is the newest so far of one of the keys. Of two runs with the same position in an ordering
     /// key, the first that is found is kept, because the history lists the latest run first.
-    pub(super) fn observe(&mut self, job: &JobRow) {
-        let recency = recency_of(job);
-        if let Some(key) = key_of(job)
-            && let Some(newest) = self.0.get_mut(&key)
-            && newest.0 < recency
-        {
-            *newest = (recency, job.spec.id);
+    pub(super) fn observe(&mut self, store: &StateStore, job: &JobRow, redrive: &Redrive) -> muster_store::Result<()> {
+        if let Some(newest) = key_of(job).and_then(|key| self.0.get_mut(&key)) {
+            let recency = recency_of(store, job, redrive)?;
+            if newest.0 < recency {
+                *newest = (recency, job.spec.id);
+            }
         }
+        Ok(())
     }
 
     /// Returns the reason to skip `job` if another job is the newest with its unique key. A newer job does not replace
