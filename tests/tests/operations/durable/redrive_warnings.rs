@@ -43,7 +43,7 @@ async fn older_payload_is_skipped_on_request_and_otherwise_reported() {
         ("job redrive --kind index", "redriven", 0),
     ] {
         let output = muster_json(&node, &format!("{line} --skip-superseded")).await;
-        assert_eq!((&output[field], &output["warnings"]), (&json!(redriven), &json!([])));
+        assert_eq!(output[field], redriven, "{output}");
         assert_eq!(output["skipped"][0]["jobs"], 3, "{output}");
     }
     assert_eq!(
@@ -59,6 +59,22 @@ async fn older_payload_is_skipped_on_request_and_otherwise_reported() {
         let output = muster(&node, line).await.assert_success();
         assert!(output.stderr.contains(text), "{output:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn older_payload_is_reported_after_the_newer_job_was_deleted() {
+    let (server, node) = start().await;
+    let line = "job redrive --kind index --skip-superseded";
+    index(&node, "expired", Some("Broken")).await;
+    index(&node, "expired", None).await;
+    advance(&server, 2 * DAY).await;
+    assert_eq!(warnings(&node, line).await, ["OLDER_PAYLOAD 1"]);
+    assert_eq!(node.run("index", None).await.len(), 1);
+
+    index(&node, "deleted", Some("Broken")).await;
+    let newer = index(&node, "deleted", None).await;
+    muster_json(&node, &format!("job delete {newer}")).await;
+    assert_eq!(warnings(&node, line).await, ["OLDER_PAYLOAD 1"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

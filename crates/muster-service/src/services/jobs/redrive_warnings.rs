@@ -6,10 +6,10 @@ use tokio::time::Instant;
 
 use crate::api::Api;
 
-/// The warnings that the caller's options have made unnecessary.
+/// The risks that the caller's options address.
 #[derive(Clone, Copy)]
 pub(crate) struct Handled {
-    /// The redrive skips jobs whose unique key has a newer job.
+    /// The redrive skips jobs whose unique key has a newer job in the history.
     pub(crate) newer_jobs: bool,
     /// The caller has specified how to treat a job whose hook has run.
     pub(crate) hooks: bool,
@@ -25,7 +25,7 @@ impl Api {
         deadline: Instant,
     ) -> Vec<ReasonCount> {
         let warnings = [
-            older_payload(job).filter(|_| !handled.newer_jobs),
+            older_payload(job, handled),
             cancellation_handled(job).filter(|_| !handled.hooks),
             signals_discarded(job, redrive),
             event_missed(job, redrive),
@@ -68,14 +68,18 @@ fn warning(reason: &str, job: JobId, message: &str) -> ReasonCount {
 }
 
 /// The history has no index of unique keys, so this warns of every job whose conflict policy prefers newer payloads.
-fn older_payload(job: &JobRow) -> Option<ReasonCount> {
+/// A search of the history does not rule out a newer job either, because retention, a size limit or a purge may have
+/// deleted it.
+fn older_payload(job: &JobRow, handled: Handled) -> Option<ReasonCount> {
     let (id, policy) = (job.spec.id, job.spec.unique()?.on_conflict);
     let was_superseded = job.error.as_ref().is_some_and(|error| &*error.class == SUPERSEDED);
     (policy.changes_holder() || policy == OnConflict::Supersede || was_superseded).then(|| {
-        let message = format!(
-            "job {id} runs again with its old payload, even if a newer job with its unique key has run; a bulk redrive \
-             with --skip-superseded skips such jobs"
-        );
+        let risk = if handled.newer_jobs {
+            "; no newer job with its unique key was found, but deleted jobs cannot be compared"
+        } else {
+            ", even if a newer job with its unique key has run; a bulk redrive with --skip-superseded skips such jobs"
+        };
+        let message = format!("job {id} runs again with its old payload{risk}");
         warning("OLDER_PAYLOAD", id, &message)
     })
 }
