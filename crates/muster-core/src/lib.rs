@@ -90,7 +90,7 @@ pub use crate::identity::{Grant, IdentityCommand, KeyId, KeyRow, Provisioning, R
 pub use crate::jobs::blob::{BLOB_WAIT_MAX, Blob};
 pub use crate::jobs::debug::{DEBUG_KEY, DebugCommand, DebugRow};
 pub use crate::jobs::job::*;
-pub use crate::jobs::lineage::REPLAY_KEY;
+pub use crate::jobs::lineage::{REPLAY_KEY, index_of_sequence};
 pub use crate::level::{FOURTH_RELEASE, Feature, LEVEL_MAX, LEVEL_MIN, SECOND_RELEASE, THIRD_RELEASE, level_means};
 pub use crate::long_running::{Detachment, LeaseCommand, LeaseRow, OUTAGE_GRACE, Resumed, poller_id};
 pub use crate::manual_actions::OperateCommand;

@@ -9,6 +9,7 @@ use crate::collections::refs::{JobRef, LaneRef, OrderRef, TenantRef};
 use crate::core::Core;
 use crate::defaults::OptionSet;
 use crate::jobs::job::{JobExtras, JobSpec, JobState};
+use crate::jobs::lineage::SEQUENCE_POSITION_BITS;
 use crate::jobs::live::{Job, Persistence, RareFields};
 use crate::jobs::order::NO_ORDER;
 use crate::jobs::prefetch::{PREFETCH_GROUP, PREFETCH_MIN};
@@ -363,9 +364,7 @@ impl Core {
         self.share_names(tenant, lane, &mut spec);
         let id = spec.id;
         let available_at = spec.available_at;
-        // The index stays below 2^40 (see `LeaseId::fence`). An overflow would affect only the order of otherwise equal
-        // jobs.
-        let mut sequence = (self.entry.index << 24).wrapping_add(self.entry.accepted);
+        let mut sequence = self.next_sequence();
         self.entry.accepted += 1;
         let order = self.join_order(lane, &mut spec);
         if order != NO_ORDER {
@@ -448,6 +447,13 @@ impl Core {
             existed: false,
             sequence: if is_message { sequence } else { 0 },
         }
+    }
+
+    /// Returns the sequence number for the next job that is accepted.
+    pub(crate) fn next_sequence(&self) -> u64 {
+        // The index stays below 2^40 (see `LeaseId::fence`). An overflow would affect only the order of otherwise equal
+        // jobs.
+        (self.entry.index << SEQUENCE_POSITION_BITS).wrapping_add(self.entry.accepted)
     }
 
     /// Applies the optional features of a job that is being accepted: adds it to its batch and delivers a retained

@@ -153,6 +153,43 @@ mod tests {
     }
 
     #[test]
+    fn redrives_remember_a_yielded_key_and_the_age_of_their_payload() {
+        for level in [FOURTH_RELEASE, LEVEL_MAX] {
+            let (mut bed, is_recorded) = (Harness::at_level(level), level == LEVEL_MAX);
+            let debounced = |id| strict(unique(id, "k", Until::Finished, OnConflict::Debounce));
+            bed.open(1, 99);
+            bed.enqueue(debounced(1));
+            bed.end(1, failed(false, 0));
+            let first = bed.ended(1);
+            bed.enqueue(debounced(2));
+            bed.redrive(&first, 11);
+            bed.end(11, failed(false, 0));
+            let second = bed.ended(11);
+            assert_eq!(second.spec.unique(), None);
+            assert_eq!(second.spec.unique_or_yielded().is_some(), is_recorded);
+            assert_eq!(second.payload_sequence(), is_recorded.then_some(first.sequence));
+        }
+    }
+
+    #[test]
+    fn enqueue_that_is_merged_into_a_redrive_renews_its_payload() {
+        for level in [FOURTH_RELEASE, LEVEL_MAX] {
+            let mut bed = Harness::at_level(level);
+            let debounced = |id| unique(id, "k", Until::Finished, OnConflict::Debounce);
+            let [older, newer] = [1, 2].map(|id| {
+                bed.enqueue(debounced(id));
+                bed.cancel(id);
+                bed.ended(id)
+            });
+            bed.redrive(&older, 11);
+            assert!(bed.row(11).payload_sequence() < newer.payload_sequence());
+            bed.one(Command::Enqueue(Box::new(debounced(3))));
+            let is_newer = bed.row(11).payload_sequence().map(|sequence| sequence > newer.sequence);
+            assert_eq!(is_newer, (level == LEVEL_MAX).then_some(true));
+        }
+    }
+
+    #[test]
     fn only_unblocking_redrive_may_exceed_quota() {
         let is_accepted = |level, other: JobSpec| {
             let mut bed = Harness::at_level(level);

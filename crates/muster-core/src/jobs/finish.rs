@@ -138,7 +138,7 @@ impl Core {
     /// Builds the history row of a job that succeeds and expires as soon as it is accepted.
     pub(crate) fn row_without_attempts(&mut self, tenant: TenantId, spec: JobSpec, fingerprint: u64) -> JobRow {
         let (now, index) = (self.meta.now, self.entry.index);
-        let sequence = (index << 24).wrapping_add(self.entry.accepted);
+        let sequence = self.next_sequence();
         self.entry.accepted += 1;
         JobRow {
             spec: Arc::new(spec),

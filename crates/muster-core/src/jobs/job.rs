@@ -372,6 +372,11 @@ pub struct JobExtras {
     pub on_failure: Option<Box<JobSpec>>,
     /// The state with which the job's durable function starts. Like `steps`, it is moved out when the job is accepted.
     pub function: Option<Box<FunctionState>>,
+    /// For a redrive or replay with a unique key, the sequence number of the enqueue that supplied its payload. It is 0
+    /// for other jobs, and if the number is unknown.
+    pub payload_sequence: u64,
+    /// The unique key that a redriven job runs without, because a job behind it in its ordering key holds it.
+    pub yielded_unique: Option<Box<Unique>>,
 }
 
 impl JobExtras {
@@ -401,6 +406,12 @@ impl JobSpec {
     /// Returns the job's unique key and conflict policy.
     pub fn unique(&self) -> Option<&Unique> {
         self.extras.as_ref()?.unique.as_ref()
+    }
+
+    /// Returns the job's uniqueness settings, even if it is a redrive that has yielded the key.
+    pub fn unique_or_yielded(&self) -> Option<&Unique> {
+        let extras = self.extras.as_ref()?;
+        extras.unique.as_ref().or(extras.yielded_unique.as_deref())
     }
 
     /// Returns whether the job has an idempotency key or a unique key.

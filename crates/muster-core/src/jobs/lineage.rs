@@ -13,6 +13,14 @@ use crate::workflow::UNKNOWN;
 /// The metadata key that holds the id of the job that a replay repeats.
 pub const REPLAY_KEY: &str = "muster-replay-of";
 
+/// The number of low bits of a sequence number that count the jobs of its log entry.
+pub(crate) const SEQUENCE_POSITION_BITS: u32 = 24;
+
+/// Returns the index of the log entry that issued a job's sequence number.
+pub const fn index_of_sequence(sequence: u64) -> LogIndex {
+    sequence >> SEQUENCE_POSITION_BITS
+}
+
 impl JobId {
     /// Returns the id of the new job that runs this job again in the replay with the id `replay`.
     #[must_use]
@@ -74,7 +82,22 @@ impl JobId {
     }
 }
 
+impl JobExtras {
+    fn set_payload_sequence(&mut self, sequence: Option<u64>, level: u32) {
+        let is_recorded = self.unique.is_some() && Feature::RedriveKeepsUniqueKey.is_active_at(level);
+        self.payload_sequence = sequence.filter(|_| is_recorded).unwrap_or_default();
+    }
+}
+
 impl JobSpec {
+    /// Records that the payload of this redrive or replay is newer than every job that existed when it was built.
+    pub fn mark_payload_as_new(&mut self, level: u32) {
+        let sequence = self.history_searched.saturating_add(1) << SEQUENCE_POSITION_BITS;
+        if let Some(extras) = &mut self.extras {
+            extras.set_payload_sequence(Some(sequence), level);
+        }
+    }
+
     /// Makes this the job that is enqueued when `parent` is cancelled, by deriving its id from `parent` and recording
     /// `parent` as its creator.
     pub fn follow_cancel_of(&mut self, parent: JobId) {
@@ -107,6 +130,16 @@ impl JobRow {
         }
     }
 
+    /// Returns the sequence number that orders the payloads of a unique key from oldest to newest. A redrive or replay
+    /// has that of its original, even after the original has been deleted. It is unknown for the descendants of a
+    /// replay, and for redrives and replays that were created before [`Feature::RedriveKeepsUniqueKey`].
+    pub fn payload_sequence(&self) -> Option<u64> {
+        match self.spec.extras.as_ref().map_or(0, |extras| extras.payload_sequence) {
+            0 => (self.redriven_from.is_none() && !self.spec.is_replay()).then_some(self.sequence),
+            sequence => Some(sequence),
+        }
+    }
+
     /// Returns the start time that a redrive inherits. If the job finished before it was due, the redrive waits for the
     /// remaining time. A backoff is dropped together with the attempts that caused it.
     fn remaining_wait(&self) -> (Start, Timestamp) {
@@ -133,6 +166,8 @@ impl JobRow {
             extras.member = None;
             (extras.first_sequence, extras.deadline_from) = (0, 0);
             (extras.shared, extras.outside_order) = (false, false);
+            (extras.unique, extras.yielded_unique) = (self.spec.unique_or_yielded().cloned(), None);
+            extras.set_payload_sequence(self.payload_sequence(), level);
             // Only the redrive with the derived id replaces the job in its batch. There can be any number of redrives
             // with other ids.
             extras.batch.take_if(|_| id != self.spec.id.redriven());
@@ -181,10 +216,10 @@ impl JobRow {
         let mut extras = JobExtras {
             on_cancel: original.on_cancel,
             on_failure: original.on_failure,
-            unique: original.unique.map(|unique| Unique {
+            unique: self.spec.unique_or_yielded().map(|unique| Unique {
                 on_conflict: OnConflict::Reject,
                 max_wait: 0,
-                ..unique
+                ..unique.clone()
             }),
             heartbeat_timeout: original.heartbeat_timeout,
             deadline: original.deadline,
@@ -199,6 +234,7 @@ impl JobRow {
                 .fold(OptionSet::NONE, |all, (_, option)| all.with(*option, true)),
             ..JobExtras::default()
         };
+        extras.set_payload_sequence(self.payload_sequence(), level);
         if let Some(next) = &mut extras.on_cancel {
             next.follow_cancel_of(id);
         }

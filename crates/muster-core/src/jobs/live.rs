@@ -8,6 +8,7 @@ use crate::attempt::Attempts;
 use crate::collections::fifo::FifoKey;
 use crate::collections::refs::{JobRef, LaneRef, OrderRef, SessionRef};
 use crate::jobs::job::{JobError, JobRow, JobSpec, JobState, Lease, Returned, Start};
+use crate::jobs::lineage::index_of_sequence;
 use crate::jobs::timer::{Timer, TimerKind};
 use crate::protocol::ids::{JobId, LeaseId, LogIndex, Millis, SessionId, TenantId, Timestamp};
 use crate::protocol::query::Acceptance;
@@ -163,7 +164,7 @@ impl Job {
 
     /// Returns the log index from which the job's sequence number was derived.
     pub(crate) fn accepted_index(&self) -> LogIndex {
-        self.sequence >> 24
+        index_of_sequence(self.sequence)
     }
 
     pub(crate) fn accepted(&self) -> Acceptance {

@@ -118,7 +118,7 @@ impl JobSpec {
     #[inline(never)]
     fn extras_overhead(&self, extras: &JobExtras) -> u64 {
         let hooks: u64 = extras.hooks().map(|hook| hook.memory() - hook.bytes()).sum();
-        let unique = if self.unique().is_some() { UNIQUE_KEY_MEMORY } else { 0 };
+        let unique = self.unique_or_yielded().map_or(0, |_| UNIQUE_KEY_MEMORY);
         let member = if self.member().is_some() { MEMBER_MEMORY } else { 0 };
         let related = if self.is_related() { RELATED_MEMORY } else { 0 };
         let wait = if self.wait().is_some() { WAIT_MEMORY } else { 0 };

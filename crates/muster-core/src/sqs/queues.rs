@@ -74,7 +74,7 @@ impl Core {
 
     fn next_generation(&mut self) -> u64 {
         self.entry.accepted += 1;
-        (self.entry.index << 24).wrapping_add(self.entry.accepted)
+        self.next_sequence()
     }
 
     fn create_sqs_queue(&mut self, tenant: TenantId, name: Name, changes: SqsQueueChanges) -> Result<(), Refusal> {

@@ -62,6 +62,7 @@ impl Core {
         message.sent_at = self.time_of_day();
         let per_group = queue.is_some_and(|queue| queue.is_deduplicating_per_group(self.meta.now));
         extras.unique = message.unique(per_group).filter(|_| is_sent);
+        (extras.payload_sequence, extras.yielded_unique) = (0, None);
         extras.deadline = queue.map_or(0, |queue| queue.retention);
         // These defaults would hide the message from SQS consumers, or expire it before its retention period ends.
         let options = &*spec.options;

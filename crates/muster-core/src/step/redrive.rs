@@ -190,6 +190,13 @@ impl JobSpec {
 }
 
 impl JobRow {
+    /// Returns whether the job is an entity, which a signal starts again after it has finished.
+    pub fn is_entity(&self) -> bool {
+        self.function
+            .as_ref()
+            .is_some_and(|function| function.restart.is_some())
+    }
+
     /// Returns the steps with which a redrive of this job starts at the feature level `level`. If a job and its child
     /// were both cancelled, the child starts again whichever was first, unless the job has recorded a step since.
     pub(crate) fn steps_for_redrive(&self, level: u32) -> Vec<Step> {

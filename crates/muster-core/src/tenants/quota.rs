@@ -172,7 +172,7 @@ impl JobSpec {
     #[inline(never)]
     fn payload_and_extras_bytes(&self, extras: &JobExtras) -> u64 {
         let hooks: u64 = extras.hooks().map(JobSpec::bytes).sum();
-        let unique = self.unique().map_or(0, |unique| unique.key.len());
+        let unique = self.unique_or_yielded().map_or(0, |unique| unique.key.len());
         // A payload in the object store counts only as the size of its reference.
         let payload = self.blob().map_or(self.payload.data.len(), |_| BLOB_BYTES);
         let wait = self.wait().map_or(0, EventWait::bytes);

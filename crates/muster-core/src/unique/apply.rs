@@ -115,7 +115,10 @@ impl Core {
             && (self.treats_as_replay(spec) || !self.is_replay(successor))
             && let Some(extras) = &mut spec.extras
         {
-            extras.unique = None;
+            let yielded = extras.unique.take();
+            extras.yielded_unique = yielded
+                .filter(|_| self.has(Feature::RedriveKeepsUniqueKey))
+                .map(Box::new);
         }
     }
 
@@ -219,6 +222,8 @@ impl Core {
         let job = &self.jobs[number];
         let previous = job.state;
         let keeps_debug = self.has(Feature::MergeKeepsDebugMode) && job.spec.is_debug();
+        let is_redrive = self.has(Feature::RedriveKeepsUniqueKey) && job.spec.origin == Origin::Redrive;
+        let payload_sequence = (is_redrive && !spec.is_replay()).then(|| self.next_sequence());
         let (id, lane, waited) = (job.spec.id, job.lane, previous == JobState::Available);
         // The checkpoint and steps of earlier attempts belong to the old payload.
         if job.rare.is_some() {
@@ -237,6 +242,9 @@ impl Core {
         let own = Arc::make_mut(&mut job.spec);
         own.payload.clone_from(&spec.payload);
         own.set_blob(None);
+        if let Some(sequence) = payload_sequence {
+            own.extras.get_or_insert_default().payload_sequence = sequence;
+        }
         if let Some(hook) = spec.on_failure() {
             own.extras.get_or_insert_default().on_failure = Some(Box::new(hook.clone()));
         }

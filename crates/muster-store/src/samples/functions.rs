@@ -64,6 +64,8 @@ fn spec() -> JobSpec {
     let extras = JobExtras {
         on_failure: Some(Box::new(samples::spec(2))),
         function: Some(Box::new(function())),
+        payload_sequence: 17 << 24,
+        yielded_unique: samples::spec_with_extras().unique().cloned().map(Box::new),
         ..JobExtras::default()
     };
     JobSpec {
