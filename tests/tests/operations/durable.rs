@@ -4,6 +4,7 @@ mod commands;
 mod invalid;
 mod level_5;
 mod mailboxes;
+mod older_payloads;
 mod redrive_warnings;
 mod redrives;
 mod signals;

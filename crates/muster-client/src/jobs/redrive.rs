@@ -15,7 +15,7 @@ use crate::jobs::id::{JobId, id_text};
 /// The feature level at which every node supports `RedriveJobRequest.from_step`.
 const FROM_STEP_LEVEL: u32 = 5;
 
-/// Reports jobs that run again, although their redrive could not restore everything.
+/// Reports jobs for which a redrive could not restore everything.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct RedriveWarning {

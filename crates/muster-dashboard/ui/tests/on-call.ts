@@ -290,7 +290,7 @@ scenario('a redrive shows its warnings', 'warnings', async (s) => {
   const [id] = [await addDeadJob('a'), await addDeadJob('b'), await addDeadJob('c')];
   await s.visit(`job?id=${id}`);
   await s.click('Redrive');
-  await s.see('.notice', `Warning: job ${id} runs again with its old payload`);
+  await s.see('.notice', `Warning: job ${id} runs again, although a newer job`);
   await s.call('DeadJobService/StartRedrive', { jobs: { kind: 'index' } });
   await s.visit('dead');
   await s.see('tr', 'Warning for 2 jobs');

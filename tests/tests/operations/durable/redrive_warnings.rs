@@ -92,6 +92,44 @@ async fn redrive_of_an_older_payload_does_not_supersede_a_newer_job() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn newer_job_is_found_before_the_period_of_the_filter() {
+    let (server, node) = start().await;
+    let older = index(&node, "a", Some("Broken")).await;
+    index(&node, "a", None).await;
+    advance(&server, HOUR).await;
+    redrive(&node, json!({ "id": older })).await;
+    Run::next(&node, "index").await.die(&[]).await;
+    let line = "job redrive --ended-after 2030-01-01T00:30:00Z --skip-superseded";
+    assert_eq!(muster_json(&node, line).await["skipped"][0]["reason"], "JOB_SUPERSEDED");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn undo_restores_a_replay_of_the_newest_payload() {
+    let (_server, node) = start().await;
+    for original in [index(&node, "a", None).await, index(&node, "b", None).await] {
+        muster_json(&node, &format!("job replay {original}")).await;
+    }
+    muster_json(&node, "job cancel --kind index").await;
+    index(&node, "b", None).await;
+    let output = muster_json(&node, UNDO).await;
+    assert_eq!([&output["redriven"], &output["not_redriven"]], [1, 1], "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn skipped_job_that_blocks_its_ordering_key_is_reported() {
+    let (_server, node) = start().await;
+    let enqueue = "job enqueue index --unique a --ordering-key account --ordering strict";
+    muster_json(&node, enqueue).await;
+    Run::next(&node, "index").await.die(&[]).await;
+    muster_json(&node, enqueue).await;
+    muster_json(&node, "job cancel --kind index").await;
+    let line = "job redrive --state dead,cancelled --skip-superseded";
+    assert_eq!(warnings(&node, line).await, ["OLDER_PAYLOAD 1", "ORDER_BLOCKED 1"]);
+    muster_json(&node, "queue release default account").await;
+    assert!(warnings(&node, line).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn redrive_from_a_step_reports_a_discarded_event() {
     let (_server, node) = start().await;
     Run::begin(&node, "order").await.wait_for(&[event()]).await;

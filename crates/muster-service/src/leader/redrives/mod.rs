@@ -241,11 +241,18 @@ impl Api {
             Some(last) => Some(visits[last].position),
             None => Some(row.seen),
         };
+        let mut skipped = Vec::new();
         for visit in &mut visits[..settled] {
             tried.warn(visit);
             copies.remove(&what.new_id(visit.job));
             if let Some(error) = &visit.skipped {
                 tried.skip(visit.job, error);
+                skipped.push(visit.job);
+            }
+        }
+        if !what.replay && !skipped.is_empty() {
+            for warning in self.orders_blocked(row.tenant, &skipped, deadline).await {
+                warning.add_to(&mut tried.warnings);
             }
         }
         self.advance(row, to, &tried, deadline).await
@@ -294,7 +301,7 @@ impl Api {
             } else {
                 job.redriven(id, generator.seed(), searched, level)
             };
-            let mut spec = with_payload(&job, spec, row.what.payload.as_ref(), bytes_max);
+            let mut spec = with_payload(&job, spec, row.what.payload.as_ref(), bytes_max, level);
             if let Err(refusal) = job.spec.check_runnable() {
                 spec = Err(refusal.into());
             }
@@ -528,7 +535,13 @@ fn shortened(text: &str) -> Name {
 
 /// Applies the redrive's payload change, if any, to `spec`, the new job for `job`. An error is the reason for skipping
 /// the job.
-fn with_payload(job: &JobRow, mut spec: JobSpec, new: Option<&NewPayload>, bytes_max: usize) -> Result<JobSpec, Error> {
+fn with_payload(
+    job: &JobRow,
+    mut spec: JobSpec,
+    new: Option<&NewPayload>,
+    bytes_max: usize,
+    level: u32,
+) -> Result<JobSpec, Error> {
     if let Some(workflow) = job.retried_with(spec.id) {
         let job = job.spec.id;
         return Err(Error::JobOfWorkflow { job, workflow });
@@ -540,7 +553,11 @@ fn with_payload(job: &JobRow, mut spec: JobSpec, new: Option<&NewPayload>, bytes
     }
     let payload = match new {
         None => return Ok(spec),
-        Some(NewPayload::Whole(payload)) => payload.clone(),
+        Some(NewPayload::Whole(payload)) => {
+            // The payload is as new as the redrive, whereas a patched one still contains old data.
+            spec.mark_payload_as_new(level);
+            payload.clone()
+        }
         Some(NewPayload::Merged(changes)) => {
             // An encrypted payload has a digest.
             let old = &spec.payload;

@@ -97,10 +97,10 @@ impl Sorting {
             let compared = with_redriven(&filter, &row.what);
             let (found, next) = store.history_list(row.tenant, &compared, self.cursor, READ_MIN, HISTORY_BUDGET)?;
             for job in found.iter().filter(|job| is_sorted(job, &row.what, newest_only)) {
-                let unique = match key_of(job).filter(|_| newest_only) {
-                    Some(key) => Some((key, recency_of(store, job, &row.what)?)),
-                    None => None,
-                };
+                let unique = key_of(job).filter(|_| newest_only).map(|key| {
+                    self.recent.compare_with(job);
+                    (key, *recency_of(job, &row.what).start())
+                });
                 self.insert(dir, job.first_sequence(), job.spec.id, unique)
                     .map_err(failed)?;
             }
@@ -203,7 +203,7 @@ impl Sorting {
 /// Returns whether a bulk redrive visits the job in its second pass.
 fn is_sorted(job: &JobRow, redrive: &Redrive, newest_only: bool) -> bool {
     job.spec.ordering.is_some()
-        || (newest_only && job.spec.unique().is_some())
+        || (newest_only && job.spec.unique_or_yielded().is_some())
         || (redrive.skip_superseded && job.spec.parent().is_some())
 }
 

@@ -5,22 +5,25 @@
 //! The result depends only on the history and the replay's stored row, so a new leader reaches the same result.
 
 use std::collections::HashMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use muster_core::{JobFilter, JobId, JobRow, JobState, Redrive};
 use muster_store::StateStore;
 
 use crate::errors::Error;
-use crate::services::jobs::lineage::RUNS_MAX;
 
 /// The hash of a unique key and of its scope within a tenant, which is the job kind.
 pub(super) type Key = u128;
 
-/// Orders the jobs of a unique key from oldest to newest. Replays carry old payloads, so they precede all other jobs.
+/// Orders the jobs of a unique key from oldest to newest.
 pub(super) type Recency = u128;
 
 pub(super) fn key_of(job: &JobRow) -> Option<Key> {
-    let (parts, mut hasher) = ([&job.spec.kind, &job.spec.unique()?.key], blake3::Hasher::new());
+    let (parts, mut hasher) = (
+        [&job.spec.kind, &job.spec.unique_or_yielded()?.key],
+        blake3::Hasher::new(),
+    );
     for part in parts {
         hasher.update(&part.len().to_le_bytes()).update(part.as_bytes());
     }
@@ -29,19 +32,18 @@ pub(super) fn key_of(job: &JobRow) -> Option<Key> {
     Some(Key::from_le_bytes(bytes))
 }
 
-/// With `skip_superseded`, a redrive is as old as the first run that had its payload. Blocks on the disk.
-pub(super) fn recency_of(store: &StateStore, job: &JobRow, redrive: &Redrive) -> muster_store::Result<Recency> {
-    let mut first = job.first_sequence();
-    let mut earlier = job.redriven_from.filter(|_| redrive.skip_superseded);
-    for _ in 0..RUNS_MAX {
-        let run = earlier.map(|id| store.history_job(id)).transpose()?.flatten();
-        let Some(run) = run.filter(|run| run.spec.payload == job.spec.payload) else {
-            break;
-        };
-        (first, earlier) = (run.first_sequence(), run.redriven_from);
-    }
-    // Sequence numbers have fewer than 63 bits.
-    Ok(u128::from(!job.spec.is_replay()) << 126 | u128::from(first) << 63 | u128::from(job.first_sequence()))
+/// Returns the lowest and the highest recency that a job can have, which differ if the age of its payload is unknown.
+///
+/// With `skip_superseded`, a job is as old as its payload. A bulk replay compares the jobs' positions instead, and ranks
+/// earlier replays below all other jobs.
+pub(super) fn recency_of(job: &JobRow, redrive: &Redrive) -> RangeInclusive<Recency> {
+    let position = Recency::from(job.first_sequence());
+    let known = if redrive.skip_superseded {
+        job.payload_sequence().map(Recency::from)
+    } else {
+        Some(Recency::from(!job.spec.is_replay()) << 64 | position)
+    };
+    known.unwrap_or(0)..=known.unwrap_or(position)
 }
 
 /// The newest job found so far for each of a fixed set of unique keys.
@@ -59,22 +61,21 @@ impl Newest {
 
     /// Records `job` if it is the newest so far of one of the keys. Of two runs with the same position in an ordering
     /// key, the first that is found is kept, because the history lists the latest run first.
-    pub(super) fn observe(&mut self, store: &StateStore, job: &JobRow, redrive: &Redrive) -> muster_store::Result<()> {
+    pub(super) fn observe(&mut self, job: &JobRow, redrive: &Redrive) {
         if let Some(newest) = key_of(job).and_then(|key| self.0.get_mut(&key)) {
-            let recency = recency_of(store, job, redrive)?;
+            let recency = *recency_of(job, redrive).start();
             if newest.0 < recency {
                 *newest = (recency, job.spec.id);
             }
         }
-        Ok(())
     }
 
-    /// Returns the reason to skip `job` if another job is the newest with its unique key. A newer job does not replace
+    /// Returns the reason to skip `job` if a job with its unique key is certainly newer. A newer job does not replace
     /// the signals that the redrive of an entity restores.
     pub(super) fn newer_than(&self, job: &JobRow, redrive: &Redrive) -> Option<Error> {
-        let (_, by) = *self.0.get(&key_of(job)?)?;
-        let is_entity = job.function.as_ref().is_some_and(|function| function.restart.is_some());
-        (by != job.spec.id && (redrive.replay || !is_entity)).then_some(Error::SupersededByKey { job: job.spec.id, by })
+        let (recency, by) = *self.0.get(&key_of(job)?)?;
+        let is_newer = recency > *recency_of(job, redrive).end();
+        (is_newer && (redrive.replay || !job.is_entity())).then_some(Error::SupersededByKey { job: job.spec.id, by })
     }
 }
 

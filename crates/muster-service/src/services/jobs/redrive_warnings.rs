@@ -1,6 +1,6 @@
 //! Finds the state that a redrive cannot restore. Redrives by id and bulk redrives both report it.
 
-use muster_core::{JobId, JobRow, JobSpec, JobState, OnConflict, ReasonCount, SUPERSEDED, Step, StepSource, StepState};
+use muster_core::{JobId, JobRow, JobSpec, JobState, ReasonCount, Step, StepSource, StepState, TenantId};
 use muster_proto::v1;
 use tokio::time::Instant;
 
@@ -32,6 +32,24 @@ impl Api {
             self.parent_notified(job, deadline).await,
         ];
         warnings.into_iter().flatten().collect()
+    }
+
+    /// Returns a warning for each skipped job that still blocks its strict ordering key.
+    pub(crate) async fn orders_blocked(
+        &self,
+        tenant: TenantId,
+        skipped: &[JobId],
+        deadline: Instant,
+    ) -> Vec<ReasonCount> {
+        let holders = self.look_up(deadline, |core| core.order_holders(tenant, Some(skipped)));
+        let blocked = |id| {
+            let message = format!(
+                "job {id} was skipped and still blocks its ordering key; `muster queue release` unblocks the key"
+            );
+            warning("ORDER_BLOCKED", id, &message)
+        };
+        // A failed lookup must not discard the progress of the redrive.
+        holders.await.unwrap_or_default().into_iter().map(blocked).collect()
     }
 
     /// Only a detached child can be redriven while its parent continues.
@@ -67,21 +85,21 @@ fn warning(reason: &str, job: JobId, message: &str) -> ReasonCount {
     }
 }
 
-/// The history has no index of unique keys, so this warns of every job whose conflict policy prefers newer payloads.
-/// A search of the history does not rule out a newer job either, because retention, a size limit or a purge may have
-/// deleted it.
+/// Applies to every job with a unique key. The job's own conflict policy says nothing about later enqueues, and a search
+/// of the history cannot rule out a newer job, because that job may have been deleted.
 fn older_payload(job: &JobRow, handled: Handled) -> Option<ReasonCount> {
-    let (id, policy) = (job.spec.id, job.spec.unique()?.on_conflict);
-    let was_superseded = job.error.as_ref().is_some_and(|error| &*error.class == SUPERSEDED);
-    (policy.changes_holder() || policy == OnConflict::Supersede || was_superseded).then(|| {
-        let risk = if handled.newer_jobs {
-            "; no newer job with its unique key was found, but deleted jobs cannot be compared"
-        } else {
-            ", even if a newer job with its unique key has run; a bulk redrive with --skip-superseded skips such jobs"
-        };
-        let message = format!("job {id} runs again with its old payload{risk}");
-        warning("OLDER_PAYLOAD", id, &message)
-    })
+    // The key of an SQS message is its deduplication id, which a redrive drops.
+    job.spec.unique_or_yielded().filter(|_| job.spec.sqs().is_none())?;
+    let advice = if job.is_entity() {
+        ""
+    } else if handled.newer_jobs {
+        "; --skip-superseded found none, but cannot see deleted or unfinished jobs"
+    } else {
+        "; a bulk redrive with --skip-superseded checks for one"
+    };
+    let id = job.spec.id;
+    let message = format!("job {id} runs again, although a newer job with its unique key may have run{advice}");
+    Some(warning("OLDER_PAYLOAD", id, &message))
 }
 
 fn cancellation_handled(job: &JobRow) -> Option<ReasonCount> {
