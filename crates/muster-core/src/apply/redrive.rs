@@ -172,6 +172,25 @@ mod tests {
     }
 
     #[test]
+    fn new_payload_is_older_than_a_redrive_that_waits_behind_it() {
+        let mut bed = Harness::at_level(LEVEL_MAX);
+        let debounced = |id| strict(unique(id, "k", Until::Finished, OnConflict::Debounce));
+        bed.open(1, 99);
+        bed.enqueue(debounced(1));
+        bed.end(1, failed(false, 0));
+        let first = bed.ended(1);
+        bed.enqueue(debounced(2));
+        bed.cancel(2);
+        let second = bed.ended(2);
+        bed.redrive(&second, 12);
+        let mut spec = Box::new(first.redriven(JobId(11), 0, bed.core.meta().applied, LEVEL_MAX));
+        spec.mark_payload_as_new(LEVEL_MAX);
+        let from = first.spec.id;
+        bed.one(Command::Redrive { from, spec, by: 0 });
+        assert_eq!(bed.row(11).payload_sequence(), Some(second.sequence - 1));
+    }
+
+    #[test]
     fn enqueue_that_is_merged_into_a_redrive_renews_its_payload() {
         for level in [FOURTH_RELEASE, LEVEL_MAX] {
             let mut bed = Harness::at_level(level);

@@ -90,6 +90,10 @@ impl JobExtras {
 }
 
 impl JobSpec {
+    pub(crate) fn stored_payload_sequence(&self) -> Option<u64> {
+        Some(self.extras.as_ref()?.payload_sequence).filter(|sequence| *sequence != 0)
+    }
+
     /// Records that the payload of this redrive or replay is newer than every job that existed when it was built.
     pub fn mark_payload_as_new(&mut self, level: u32) {
         let sequence = self.history_searched.saturating_add(1) << SEQUENCE_POSITION_BITS;
@@ -134,10 +138,9 @@ impl JobRow {
     /// has that of its original, even after the original has been deleted. It is unknown for the descendants of a
     /// replay, and for redrives and replays that were created before [`Feature::RedriveKeepsUniqueKey`].
     pub fn payload_sequence(&self) -> Option<u64> {
-        match self.spec.extras.as_ref().map_or(0, |extras| extras.payload_sequence) {
-            0 => (self.redriven_from.is_none() && !self.spec.is_replay()).then_some(self.sequence),
-            sequence => Some(sequence),
-        }
+        let is_original = self.redriven_from.is_none() && !self.spec.is_replay();
+        let stored = self.spec.stored_payload_sequence();
+        stored.or_else(|| is_original.then_some(self.sequence))
     }
 
     /// Returns the start time that a redrive inherits. If the job finished before it was due, the redrive waits for the

@@ -137,6 +137,10 @@ impl<'a> History<'a> {
 
     /// Redrives one job from the dead-job group of `id`.
     async fn redrive_with_new_payload(&mut self, id: &str) {
+        // The payload is the newest only if no job waits behind it.
+        if self.is_ordered {
+            self.drain().await;
+        }
         self.revision += 1;
         let job = muster_json(self.node, &format!("job get {id}")).await;
         if let Some(group) = job["group"].as_str() {

@@ -130,6 +130,27 @@ async fn skipped_job_that_blocks_its_ordering_key_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_payload_does_not_supersede_a_job_behind_it() {
+    let (_server, node) = start().await;
+    let enqueue = "job enqueue index --unique a --ordering-key account --ordering strict";
+    muster_json(&node, enqueue).await;
+    Run::next(&node, "index").await.die(&[]).await;
+    muster_json(&node, enqueue).await;
+    let groups = muster_json(&node, "dead groups").await;
+    let group = groups[0]["group"].as_str().unwrap();
+    muster_json(&node, &format!("dead redrive --group {group} --payload 1")).await;
+    Run::next(&node, "index").await.succeed(Value::Null).await;
+    let behind = Run::next(&node, "index").await;
+    behind.die(&[]).await;
+    let output = muster_json(&node, "job redrive --kind index --skip-superseded").await;
+    assert_eq!(output["redriven"], 1, "{output}");
+    assert_eq!(
+        node.job(behind.id()).await["redrivenAs"],
+        Run::next(&node, "index").await.id()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn redrive_from_a_step_reports_a_discarded_event() {
     let (_server, node) = start().await;
     Run::begin(&node, "order").await.wait_for(&[event()]).await;
