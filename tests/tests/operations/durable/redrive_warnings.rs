@@ -151,6 +151,35 @@ async fn new_payload_does_not_supersede_a_job_behind_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restarted_descendant_with_a_unique_key_is_reported() {
+    let (_server, node) = start().await;
+    let mut index = child("index");
+    index["child"]["job"]["unique"] = json!({ "key": "a" });
+    Run::begin(&node, "order").await.wait_for(&[child("ship")]).await;
+    Run::next(&node, "ship").await.wait_for(&[index]).await;
+    // The second redrive follows one that had not yet started the child again.
+    for _ in 0..2 {
+        muster_json(&node, "job cancel --kind order").await;
+        assert_eq!(warnings(&node, UNDO).await, ["OLDER_PAYLOAD 1"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn succeeded_child_with_a_unique_key_is_reported_only_if_it_restarts() {
+    let (_server, node) = start().await;
+    let mut index = child("index");
+    index["child"]["job"]["unique"] = json!({ "key": "a" });
+    Run::begin(&node, "order").await.wait_for(&[index]).await;
+    Run::next(&node, "index").await.succeed(Value::Null).await;
+    let run = Run::next(&node, "order").await;
+    run.die(&[]).await;
+    let line = format!("job redrive {}", run.id());
+    assert!(warnings(&node, &line).await.is_empty());
+    let line = format!("{line} --from-step index --new-id 0190a5d2-0000-7000-8000-000000000001");
+    assert_eq!(warnings(&node, &line).await, ["OLDER_PAYLOAD 1"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn redrive_from_a_step_reports_a_discarded_event() {
     let (_server, node) = start().await;
     Run::begin(&node, "order").await.wait_for(&[event()]).await;

@@ -342,7 +342,9 @@ impl Api {
                 .ok()
                 .filter(|_| !row.what.replay && self.has(Feature::RedriveWarnings))
             {
-                warnings = self.redrive_warnings(&job, new, handled(&row.what), deadline).await;
+                let (found, lookups) = self.redrive_warnings(&job, new, handled(&row.what), deadline).await;
+                warnings = found;
+                bytes += lookups * LOOKUP_COST;
             }
             visits.push(Visit {
                 position,

@@ -11,7 +11,7 @@ use crate::errors::Error;
 
 /// The maximum number of consecutive redrives that a lookup follows.
 pub(crate) const RUNS_MAX: usize = 1_000;
-/// The maximum number of descendants whose failure hooks a redrive checks.
+/// The maximum number of descendants whose failure hooks or unique keys a redrive checks.
 pub(crate) const DESCENDANTS_MAX: usize = 2_000;
 
 /// A job, or the most recent job that has taken its place.

@@ -81,7 +81,10 @@ impl Api {
             };
             // The response to the call's first attempt may have been lost.
             return Ok(match build() {
-                Ok(spec) if !job.existed => (job, self.redrive_warnings(&dead, &spec, handled, deadline).await),
+                Ok(mut spec) if !job.existed => {
+                    self.settle_children(tenant, &mut spec, deadline).await?;
+                    (job, self.redrive_warnings(&dead, &spec, handled, deadline).await.0)
+                }
                 _ => (job, Vec::new()),
             });
         }
@@ -89,7 +92,7 @@ impl Api {
         let mut spec = build()?;
         self.check_hooks_finished(&dead, deadline).await?;
         self.settle_children(tenant, &mut spec, deadline).await?;
-        let warnings = self.redrive_warnings(&dead, &spec, handled, deadline).await;
+        let (warnings, _) = self.redrive_warnings(&dead, &spec, handled, deadline).await;
         if !self.copy_payload(&mut spec, deadline).await? {
             return Err(Error::PayloadLost(from));
         }

@@ -1,9 +1,12 @@
 //! Finds the state that a redrive cannot restore. Redrives by id and bulk redrives both report it.
 
+use std::collections::{HashSet, VecDeque};
+
 use muster_core::{JobId, JobRow, JobSpec, JobState, ReasonCount, Step, StepSource, StepState, TenantId};
 use muster_proto::v1;
 use tokio::time::Instant;
 
+use super::lineage::DESCENDANTS_MAX;
 use crate::api::Api;
 
 /// The risks that the caller's options address.
@@ -16,22 +19,28 @@ pub(crate) struct Handled {
 }
 
 impl Api {
-    /// Returns the warnings for running `job` again as `redrive`.
+    /// Returns the warnings for running `job` again as `redrive`, and the number of descendants that were looked up.
     pub(crate) async fn redrive_warnings(
         &self,
         job: &JobRow,
         redrive: &JobSpec,
         handled: Handled,
         deadline: Instant,
-    ) -> Vec<ReasonCount> {
+    ) -> (Vec<ReasonCount>, usize) {
+        let (mut older, mut lookups) = (older_payload(job, handled), 0);
+        if older.is_none() {
+            older = self
+                .older_payload_of_descendant(job, redrive, &mut lookups, deadline)
+                .await;
+        }
         let warnings = [
-            older_payload(job, handled),
+            older,
             cancellation_handled(job).filter(|_| !handled.hooks),
             signals_discarded(job, redrive),
             event_missed(job, redrive),
             self.parent_notified(job, deadline).await,
         ];
-        warnings.into_iter().flatten().collect()
+        (warnings.into_iter().flatten().collect(), lookups)
     }
 
     /// Returns a warning for each skipped job that still blocks its strict ordering key.
@@ -50,6 +59,38 @@ impl Api {
         };
         // A failed lookup must not discard the progress of the redrive.
         holders.await.unwrap_or_default().into_iter().map(blocked).collect()
+    }
+
+    /// Looks for a unique key among the children that the redrive starts again, and among their descendants.
+    async fn older_payload_of_descendant(
+        &self,
+        job: &JobRow,
+        redrive: &JobSpec,
+        lookups: &mut usize,
+        deadline: Instant,
+    ) -> Option<ReasonCount> {
+        let kept = redrive.inherited_steps().iter().filter(|step| step.child().is_some());
+        let kept: HashSet<_> = kept.map(|step| &step.name).collect();
+        let restarted = job.steps.iter().filter(|step| !kept.contains(&step.name));
+        let mut children: VecDeque<_> = restarted.filter_map(child_of).collect();
+        while let Some(child) = children.pop_front() {
+            *lookups += 1;
+            // A failed lookup must not prevent the redrive.
+            let latest = self.latest_run(job.tenant, child, deadline).await.ok()?;
+            if let Some(child) = latest.and_then(|latest| latest.row) {
+                if child.spec.unique_or_yielded().is_some() {
+                    let (id, descendant) = (job.spec.id, child.spec.id);
+                    let message = format!(
+                        "job {id} may start its descendant {descendant} again, although a newer job with that \
+                         descendant's unique key may have run"
+                    );
+                    return Some(warning("OLDER_PAYLOAD", id, &message));
+                }
+                children.extend(child.steps.iter().filter_map(child_of));
+            }
+            children.truncate(DESCENDANTS_MAX - *lookups);
+        }
+        None
     }
 
     /// Only a detached child can be redriven while its parent continues.
@@ -74,6 +115,14 @@ impl Api {
 pub(crate) fn detached_from(spec: &JobSpec) -> Option<JobId> {
     let is_detached = spec.parent_step().is_some() && spec.owning_parent().is_none();
     spec.parent().filter(|_| is_detached)
+}
+
+/// Returns the child that the step has started, in this run of its job or in an earlier one.
+const fn child_of(step: &Step) -> Option<JobId> {
+    match step.source {
+        StepSource::Child { job, .. } | StepSource::FormerChild { job } => Some(job),
+        _ => None,
+    }
 }
 
 fn warning(reason: &str, job: JobId, message: &str) -> ReasonCount {
