@@ -53,7 +53,8 @@ impl Api {
         let holders = self.look_up(deadline, |core| core.order_holders(tenant, Some(skipped)));
         let blocked = |id| {
             let message = format!(
-                "job {id} was skipped and still blocks its ordering key; `muster queue release` unblocks the key"
+                "job {id} was skipped and still blocks its ordering key, which `muster queue held` lists; redrive the \
+                 job, or continue without it with `muster queue release`"
             );
             warning("ORDER_BLOCKED", id, &message)
         };
