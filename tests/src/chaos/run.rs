@@ -49,6 +49,10 @@ const COLD_JOBS_EXPECTED: Duration = Duration::from_secs(30);
 /// every kind of fault.
 const MAX_FAULT_INTERVAL: Duration = Duration::from_secs(4);
 
+fn requires_all_features(options: &Options) -> bool {
+    options.time >= ALL_FEATURES && !options.failpoints
+}
+
 /// Runs a cluster under load and faults, and checks the recorded history.
 pub async fn run(options: &Options) -> Report {
     let running = Running::begin(options).await;
@@ -83,6 +87,9 @@ impl Running {
         let entities = entities::Clients::start(&world, &mut clients).await;
         if !options.faults.iter().any(|fault| fault.moves_clocks()) {
             clients.push(tokio::spawn(load::broadcast_records(Arc::clone(&world))));
+        }
+        if requires_all_features(options) {
+            clients.push(tokio::spawn(load::exercise_rare_features(Arc::clone(&world))));
         }
         clients.extend(load::start(&world, options.rate));
         world.calls.begin();
@@ -197,7 +204,7 @@ impl Running {
         }
         let mut tally = check_file(&history, |_| {}).expect("a history that this process wrote");
         tally.coverage.extend(sqs_coverage.into_iter().chain(entity_coverage));
-        if time >= ALL_FEATURES && !options.failpoints {
+        if requires_all_features(&options) {
             for (feature, _) in tally.coverage.iter().filter(|(_, count)| **count == 0) {
                 world
                     .complaints
