@@ -299,13 +299,16 @@ async fn start(options: &Options, path: &Path, history: &Path) -> (Arc<World>, A
         drill::tables(path)
     };
     let limit = memory_limit(&options.faults) >> 20;
-    // The settings below continue the last table, and add the `[store]` table that `residency::configure` needs.
+    let fills_memory = options.faults.contains(&Fault::KillFull);
     // With this `flood_jobs`, the workload's small batches count as floods, and are spread over several log entries.
-    let raft = format!("[raft]\nmemory_limit = \"{limit}MiB\"\nflood_jobs = 1\n");
+    // It also slows the flooding tenant so much that `kill-full` could not fill the memory in time.
+    let floods = if fills_memory { "" } else { "flood_jobs = 1\n" };
+    // The settings below continue the last table, and add the `[store]` table that `residency::configure` needs.
+    let raft = format!("[raft]\nmemory_limit = \"{limit}MiB\"\n{floods}");
     let mut tables = format!("{EXTRA_CONFIG}{storage}\n{raft}");
     if options.failpoints {
         tables.push_str(&failpoints::tables(path));
-    } else if options.faults.contains(&Fault::KillFull) {
+    } else if fills_memory {
         // The fault's jobs are too large to be evicted. They fill the memory if their payloads are not paged either.
         tables.push_str("backlog_limit = \"0B\"\n\n[store]\npayloads = \"0B\"\n");
     } else {
