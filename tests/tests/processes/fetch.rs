@@ -6,11 +6,12 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use muster_client::{AttemptEnd, Enqueue, JobState, OrderingPolicy, RawJob};
-use muster_tests::{Cluster, call_json};
+use muster_tests::{Cluster, call_json, eventually};
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
+use tokio::time::timeout;
 
 const LONG: Duration = Duration::from_secs(40);
 
@@ -213,13 +214,19 @@ async fn lossy_proxy(node: String) -> String {
     address
 }
 
+/// Returns the source of the manual's polling worker in this language.
+fn example_worker(language: &str) -> &'static str {
+    let page = include_str!("../../../docs/guides/http-workers.md");
+    let (_, section) = page.split_once("## Fetch jobs yourself").unwrap();
+    let (_, rest) = section.split_once(&format!("```{language}\n")).unwrap();
+    rest.split("\n```").next().unwrap()
+}
+
 /// Runs the Ruby, PHP and shell workers from the manual. Skips any language that is not installed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn example_workers_in_manual_run_jobs() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
-    let page = include_str!("../../../docs/guides/http-workers.md");
-    let (_, page) = page.split_once("## Fetch jobs yourself").unwrap();
     // Each worker is changed to return an oversized result for a text of one word.
     for (language, result, oversized) in [
         (
@@ -238,8 +245,7 @@ async fn example_workers_in_manual_run_jobs() {
             r#"wc -w | jq 'if . == 1 then "x" * 270000 else . end')"#,
         ),
     ] {
-        let (_, rest) = page.split_once(&format!("```{language}\n")).unwrap();
-        let program = rest.split("\n```").next().unwrap();
+        let program = example_worker(language);
         // Each language uses its own kind, because the previous worker's last poll may still be open and would take a
         // job.
         let program = program.replace("count-words", language).replace(result, oversized);
@@ -276,6 +282,41 @@ async fn example_workers_in_manual_run_jobs() {
             "the {language} worker is still running"
         );
     }
+}
+
+/// The heartbeat subshell of the manual's Bash worker must exit when the worker is killed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn example_workers_in_manual_stop_heartbeats_when_killed() {
+    let cluster = Cluster::start().await;
+    let client = cluster.client().await;
+    let job = RawJob::new("count-words", "");
+    let id = client.enqueue_raw(job, Enqueue::new()).await.unwrap().id;
+    // The handler writes one byte when it starts, and then runs until its input is closed.
+    let program = example_worker("bash")
+        .replace("http://127.0.0.1:7001", &cluster.address(1))
+        .replace("sleep 10", "sleep 0.2")
+        .replace("| wc -w", "; echo >&3; cat");
+    let mut worker = Command::new("bash")
+        .args(["-c", &format!("exec 3>&1; {program}")])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    let (input, mut output) = (worker.stdin.take(), worker.stdout.take().unwrap());
+    timeout(LONG, output.read_u8()).await.unwrap().unwrap();
+    let lease_end = || async { client.get(id).await.unwrap().lease_until };
+    let first = lease_end().await;
+    eventually("a heartbeat", LONG, || async {
+        (lease_end().await > first).then_some(())
+    })
+    .await;
+
+    worker.kill().await.unwrap();
+    drop(input);
+    // Every subshell inherits the output, so it closes only when all of them have exited.
+    let closed = timeout(LONG, output.read_to_end(&mut Vec::new())).await.is_ok();
+    assert!(closed, "a subshell outlived the worker");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
