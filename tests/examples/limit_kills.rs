@@ -213,7 +213,7 @@ fn work(client: &Client, number: usize, shared: &Arc<Shared>) -> BackgroundWorke
                 if let Some(waiting) = job_type.and_then(|job_type: usize| shared.waiting.get(job_type)) {
                     // A job that restarts after its worker was disconnected is subtracted twice, so the producer
                     // enqueues one extra job.
-                    let _ = waiting.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |count| count.checked_sub(1));
+                    let _ = waiting.try_update(Ordering::Relaxed, Ordering::Relaxed, |count| count.checked_sub(1));
                 }
                 // Run for 5 to 85 ms, derived from the fencing token.
                 let time = 5 + (context.fence() >> 24).wrapping_mul(37) % 80;

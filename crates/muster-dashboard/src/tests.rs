@@ -74,7 +74,7 @@ fn sources() -> String {
         hash.update(format!("{} {}\n", name(&path), content.len()));
         hash.update(content);
     }
-    format!("{:x}", hash.finalize())
+    hex::encode(hash.finalize())
 }
 
 #[test]

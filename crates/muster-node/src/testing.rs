@@ -186,7 +186,7 @@ impl Consensus for FakeConsensus {
             let reply = self.apply(command);
             let forget = self
                 .replies_to_drop
-                .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
+                .try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
             if forget.is_ok() {
                 let reason = "forgotten".to_owned();
                 return Err(ProposeError::Unknown { reason });

@@ -317,6 +317,7 @@ fn cloud(
     #[cfg(feature = "cloud")]
     {
         // `ring` is Muster's only crypto provider. It may already be installed.
+        #[expect(deprecated, reason = "Muster uses ring: docs/internals/adr/041")]
         let _ = rustls::crypto::ring::default_provider().install_default();
     }
     let failed = |error: object_store::Error| wrong(error.to_string());
@@ -434,6 +435,7 @@ mod tests {
     async fn slow_download_from_bucket_does_not_time_out() {
         use object_store::ObjectStoreExt;
         use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+        #[expect(deprecated, reason = "Muster uses ring: docs/internals/adr/041")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -24,9 +23,9 @@ pub(crate) fn database_config(database: &Database) -> Result<ClientConfig, Strin
         verification: database.verification,
         public_roots: store(public_roots),
         private_roots,
-        algorithms: default_provider().signature_verification_algorithms,
+        algorithms: provider().signature_verification_algorithms,
     });
-    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let builder = ClientConfig::builder_with_provider(Arc::new(provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
         .dangerous()
@@ -46,12 +45,17 @@ fn store(roots: Vec<CertificateDer<'static>>) -> RootCertStore {
     store
 }
 
+#[expect(deprecated, reason = "Muster uses ring: docs/internals/adr/041")]
+fn provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 /// Reads a client certificate and its key. Unlike rustls's own function, it accepts a version 1 certificate.
 fn read_identity(certificate: &Path, key: &Path) -> Result<SingleCertAndKey, String> {
     let invalid = |error: rustls::Error| format!("{} and {}: {error}", certificate.display(), key.display());
     let secret = PrivateKeyDer::from_pem_slice(read_secret(key)?.as_bytes())
         .map_err(|_| format!("{} contains no private key in PEM format", key.display()))?;
-    let signer = default_provider().key_provider.load_private_key(secret);
+    let signer = provider().key_provider.load_private_key(secret);
     let identity = CertifiedKey::new(certificates(certificate)?, signer.map_err(invalid)?);
     match identity.keys_match() {
         Err(error @ rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => Err(invalid(error)),

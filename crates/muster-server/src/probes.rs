@@ -35,7 +35,7 @@ impl Readiness {
 /// cluster become ready only together, so a tool that starts one unit after another would otherwise never get past the
 /// first.
 pub(crate) fn notify_started() {
-    if let Err(error) = sd_notify::notify(false, &[sd_notify::NotifyState::Ready]) {
+    if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Ready]) {
         tracing::warn!(%error, "could not notify systemd through NOTIFY_SOCKET");
     }
 }

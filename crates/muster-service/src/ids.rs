@@ -1,7 +1,7 @@
 //! Generates ids and random seeds, which the deterministic core cannot do itself.
 
 use muster_core::{JobId, Timestamp};
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 /// Returns an id that depends only on `parts`, and has the form of a version 4 UUID.
 pub(crate) fn derive_id(parts: &[&[u8]]) -> u128 {

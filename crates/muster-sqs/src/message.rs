@@ -7,7 +7,7 @@ use base64::prelude::BASE64_STANDARD;
 use md5::{Digest as _, Md5};
 use muster_core::{Name, SqsAttribute, SqsMessage, SqsQueueRow};
 use muster_service::NewMessage;
-use sha2::{Digest as _, Sha256};
+use sha2::Sha256;
 
 use crate::error::{Code, Result, invalid, missing, shortened};
 use crate::queue_attributes::{CONTENT_DEDUPLICATION, DELAY, DELAY_SECONDS_MAX, SIZE};

@@ -1,6 +1,6 @@
 //! Verifies AWS Signature Version 4.
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use http::request::Parts;
 use http::{HeaderMap, header};
 use jiff::tz::TimeZone;

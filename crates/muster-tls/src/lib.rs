@@ -45,6 +45,7 @@ pub(crate) fn new_key() -> Result<rcgen::KeyPair, Error> {
 
 /// Returns the cryptography provider. It is always passed explicitly, because rustls panics when selecting a default if
 /// the binary contains two providers.
+#[expect(deprecated, reason = "Muster uses ring: docs/internals/adr/041")]
 pub(crate) fn provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
     std::sync::Arc::new(rustls::crypto::ring::default_provider())
 }

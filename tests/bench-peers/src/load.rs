@@ -292,7 +292,7 @@ impl Budget {
         self.until.is_none_or(|until| Instant::now() < until)
             && self
                 .left
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take)
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, take)
                 .is_ok()
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use muster_client::{ClusterStatus, Enqueue, JobState, RawJob};
 use muster_store::{DamagedStore, StoreOptions};
 use muster_tests::{Cluster, NodePorts, Running, assert_same, eventually, states};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 
 const LONG: Duration = Duration::from_secs(40);

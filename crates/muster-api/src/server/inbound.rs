@@ -218,7 +218,6 @@ mod tests {
 
     use futures::StreamExt;
     use futures::stream::BoxStream;
-    use http_body::Body as _;
     use prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
     use tonic_types::StatusExt;
 

@@ -170,7 +170,7 @@ impl Budget {
         Instant::now() < self.until
             && self
                 .left
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(count))
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(count))
                 .is_ok()
     }
 

@@ -109,7 +109,7 @@ fn layout(headings: &[&str], mut rows: Vec<Vec<String>>, width: Option<u16>) -> 
     };
     let narrowest: Vec<u16> = headings.iter().enumerate().map(longest_word).collect();
     let mut table = Table::new();
-    table.load_preset(presets::NOTHING);
+    table.load_style(presets::NOTHING);
     if width.is_some() {
         table.set_header(
             headings

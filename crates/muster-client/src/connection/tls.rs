@@ -75,6 +75,7 @@ impl Tls {
                     .map_err(|error| format!("{}: {error}", path.display()))?;
             }
         }
+        #[expect(deprecated, reason = "Muster uses ring: docs/internals/adr/041")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

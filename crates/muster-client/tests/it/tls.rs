@@ -55,6 +55,7 @@ impl Authority {
     /// Starts a TLS proxy in front of `node`, and returns its address. If `wants_certificate` is true, the proxy
     /// requires a client certificate.
     async fn tls_proxy(&self, node: &Fake, (certificate, key): (String, String), wants_certificate: bool) -> String {
+        #[expect(deprecated, reason = "Muster uses ring: docs/internals/adr/041")]
         let provider = Arc::new(crypto::ring::default_provider());
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()

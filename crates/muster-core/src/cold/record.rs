@@ -129,13 +129,13 @@ impl Record {
 /// The index entries of one cold job.
 pub(super) struct IndexEntries {
     /// The keys of all entries. Each has the job's [`RecordId`] as its value.
-    pub(super) keys: SmallVec<[Vec<u8>; 6]>,
+    pub(super) keys: SmallVec<Vec<u8>, 6>,
     /// The job's position in its lane, if it is available.
     pub(super) lane: Option<SortKey>,
     /// The job's position among the jobs with its ordering key.
     pub(super) order: Option<SortKey>,
     /// The job's earliest timer in each list.
-    pub(super) timers: SmallVec<[(TimerList, SortKey); 2]>,
+    pub(super) timers: SmallVec<(TimerList, SortKey), 2>,
 }
 
 impl IndexEntries {
@@ -176,7 +176,7 @@ impl IndexEntries {
     }
 }
 
-fn timers(tenant: TenantId, job: &Job, steps: &[Step], fair_from: LogIndex) -> SmallVec<[(TimerList, SortKey); 2]> {
+fn timers(tenant: TenantId, job: &Job, steps: &[Step], fair_from: LogIndex) -> SmallVec<(TimerList, SortKey), 2> {
     let (mut timers, owner) = (SmallVec::new(), timer_owner(fair_from, tenant, job.accepted_index()));
     timers.extend(job.timer(JobRef::FIRST).map(|timer| match timer.what {
         TimerKind::TimeOfDay => ((owner, TimerSet::JobWallClock), timer.into()),

@@ -17,7 +17,7 @@ use crate::rollout::{RolloutKey, RolloutRow, Side};
 use crate::stats::ALL_TENANTS;
 use crate::tenants::limit::LimitLevel;
 
-type Classes = SmallVec<[ClassRef; 4]>;
+type Classes = SmallVec<ClassRef, 4>;
 
 impl Core {
     /// Returns the worker classes that should receive a lane's jobs, taking any rollout into account. The result

@@ -80,14 +80,14 @@ pub(crate) struct Lane {
     /// When an attempt that a polling worker had fetched last ended. It is used only by views and is not persisted.
     pub(crate) fetcher_seen_at: Timestamp,
     /// The classes of worker sessions that can receive the lane's jobs.
-    pub(crate) classes: SmallVec<[ClassRef; 4]>,
+    pub(crate) classes: SmallVec<ClassRef, 4>,
     /// The sort key of the lane's next job to start, or `None` if no job is available.
     pub(crate) head: Option<Turn>,
     pub(crate) state: LaneState,
     /// The counts and bounds of the lane's cold jobs, if it has any.
     pub(crate) cold: Option<Box<ColdLane>>,
     /// The resident available jobs of each priority that has occurred in the lane, sorted by priority.
-    levels: SmallVec<[(Priority, Fifo); 1]>,
+    levels: SmallVec<(Priority, Fifo), 1>,
 }
 
 impl Lane {

@@ -34,7 +34,7 @@ pub(crate) struct Kind {
 /// A tenant's table of job kinds that have live jobs or a known mean run time. Positions in the table are reused.
 #[derive(Debug, Default)]
 pub(crate) struct Kinds {
-    list: SmallVec<[Kind; 1]>,
+    list: SmallVec<Kind, 1>,
     numbers: SmallMap<Name, KindRef>,
     free: Vec<KindRef>,
     /// The number of job kinds whose mean run time is known.

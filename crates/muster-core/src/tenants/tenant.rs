@@ -29,7 +29,7 @@ pub(crate) const PAUSED_QUEUES_MAX: u32 = 10_000;
 pub(crate) struct Tenant {
     /// The tenant's stored state, except for its fair-share records, which are held in `shares`.
     pub(crate) row: TenantRow,
-    pub(crate) shares: SmallVec<[Share; 1]>,
+    pub(crate) shares: SmallVec<Share, 1>,
     /// The tenant-level limiter, which also records a suspension, if the tenant has one.
     pub(crate) gate: Option<GateRef>,
     /// The number of slots that the tenant's running jobs use.
@@ -46,7 +46,7 @@ pub(crate) struct Tenant {
     pub(crate) jobs: SmallMap<Acceptance, JobRef>,
     /// The tenant's lanes (groups of similar jobs) that have a job ready to start, grouped and sorted by worker class,
     /// slots per job and line (`ReadyKey`).
-    pub(crate) places: SmallVec<[ReadyLanes; 1]>,
+    pub(crate) places: SmallVec<ReadyLanes, 1>,
     pub(crate) kinds: Kinds,
     pub(crate) paused_kinds: BTreeSet<Name>,
     pub(crate) paused_queues: u32,
@@ -209,7 +209,7 @@ pub(crate) struct Queue {
     /// The queue's fair-share weight within its tenant; 0 if it is unweighted.
     pub(crate) weight: u32,
     pub(crate) live: LiveCounts,
-    pub(crate) lanes: SmallVec<[LaneRef; 4]>,
+    pub(crate) lanes: SmallVec<LaneRef, 4>,
     /// The queue's limiter, which also enforces a pause, if it has one.
     pub(crate) gate: Option<GateRef>,
     /// The ordering keys in memory that are blocked by a dead job.

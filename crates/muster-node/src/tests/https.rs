@@ -23,6 +23,7 @@ fn fixture(name: &str) -> PathBuf {
 async fn endpoint() -> (u16, OwnedTask) {
     let certificate = CertificateDer::from_pem_file(fixture("endpoint.pem")).unwrap();
     let key = PrivateKeyDer::from_pem_file(fixture("endpoint.key")).unwrap();
+    #[expect(deprecated, reason = "Muster uses ring: docs/internals/adr/041")]
     let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -157,7 +157,7 @@ async fn append(file: &mut tokio::fs::File, data: &Bytes) -> io::Result<()> {
 mod tests {
     use muster_store::{Checkpoint, LogPosition, Store, StoreOptions};
     use rand::rngs::StdRng;
-    use rand::{RngCore, SeedableRng};
+    use rand::{Rng, SeedableRng};
 
     use super::*;
 

@@ -164,7 +164,7 @@ impl Sliced {
 mod tests {
     use muster_core::{Enqueued, JobId, JobState};
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
     use crate::proposer::Line;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use muster_core::KeyId;
-use rand::Rng;
+use rand::RngExt;
 use rand::distr::Alphanumeric;
 
 const PREFIX: &str = "mst_";

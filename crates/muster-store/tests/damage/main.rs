@@ -21,7 +21,7 @@ use images::Damage;
 use judge::{Verdict, judge};
 use muster_store::Store;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 
 /// Returns a temporary directory for copies of the data directory. It is on a memory file system if one is available,

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use muster_client::{Client, ClusterStatus, Code, Error, MembershipChange, NewNode};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use tokio::sync::MutexGuard;
@@ -174,7 +174,7 @@ impl<'a> Operator<'a> {
             injector.retire(lost);
         }
         let ids = injector.net.ids();
-        let some = ids.choose_multiple(rng, 2).copied().collect();
+        let some = ids.sample(rng, 2).copied().collect();
         let asked: Vec<u64> = self.member.map_or(some, |member| vec![member]);
         injector
             .prepare(NodePorts::of(id), &asked)

@@ -12,7 +12,7 @@ use muster_core::{JobSpec, Occasion, OptionSet, Start, Until};
 use muster_sim::history::{Id, digest};
 use rand::distr::Alphanumeric;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::PROFILE;
 

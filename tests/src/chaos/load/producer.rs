@@ -8,7 +8,7 @@ use muster_client::{Client, Error, JobId, JobInfo, JobState, ListJobs};
 use muster_core::{JobSpec, Name};
 use muster_sim::history::{Answer, JobSeen, JobState as State, Operation, Process};
 use muster_sim::workload::{Action, DURABLE, Rng, Workload};
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::time::Instant;
 
 use super::calls::enqueue_answer;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use muster_proto::v1;
 use muster_sim::history::{How, Id, WorkerLog};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;

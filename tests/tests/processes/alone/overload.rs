@@ -13,7 +13,7 @@ use muster_proto::v1;
 use muster_proto::v1::job_service_client::JobServiceClient;
 use muster_tests::{BackgroundWorker, Cluster, RawWorker, eventually};
 use rand::rngs::StdRng;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{Rng, RngExt, SeedableRng};
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request};

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use muster_client::{Client, Enqueue, JobId, RawJob};
 use muster_tests::{Cluster, NodePorts, Syncs, eventually, sync_shim};
-use rand::RngCore;
+use rand::Rng;
 use tempfile::TempDir;
 
 const LONG: Duration = Duration::from_secs(40);

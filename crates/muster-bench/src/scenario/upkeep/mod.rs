@@ -49,7 +49,7 @@ impl Bench {
                 loop {
                     let take = |left: u64| (left > 0).then(|| left.saturating_sub(BATCH));
                     use std::sync::atomic::Ordering::Relaxed;
-                    let Ok(before) = left.fetch_update(Relaxed, Relaxed, take) else {
+                    let Ok(before) = left.try_update(Relaxed, Relaxed, take) else {
                         return Ok::<_, anyhow::Error>(());
                     };
                     let now = Instant::now();

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use muster_link::Link;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use tokio::runtime::{Handle, Id as RuntimeId};
 use tokio::time::Instant;
 use tonic::transport::Channel;

@@ -210,7 +210,10 @@ pub(super) fn shortened(name: &str) -> String {
         return name.to_owned();
     }
     let (prefix, hash) = (&name[..name.floor_char_boundary(PREFIX_BYTES)], Sha256::digest(name));
-    format!("{prefix}{hash:.8x}")
+    format!(
+        "{prefix}{:08x}",
+        u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]])
+    )
 }
 
 #[cfg(test)]

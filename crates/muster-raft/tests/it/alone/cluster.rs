@@ -11,7 +11,7 @@ use muster_core::{Command, LEVEL_MAX, Reply, SessionId};
 use muster_raft::{Error, ProposeError, Role};
 use muster_store::{Store, StoreOptions};
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
