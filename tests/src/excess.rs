@@ -62,7 +62,7 @@ impl Starts {
                         live.insert(job.job, (limiters(job), false));
                     }
                     Effect::Granted { job, .. } => {
-                        for (limiter, cost) in live.get(job).map(|(own, _)| own.as_slice()).unwrap_or_default() {
+                        for (limiter, cost) in live.get(job).map_or_default(|(own, _)| own.as_slice()) {
                             let taken = starts.rated.entry(limiter.clone()).or_default();
                             taken.push((entry.now, u64::from(*cost)));
                         }
@@ -101,7 +101,7 @@ impl Starts {
 
     /// Returns the time and the cost in rate limit tokens of each job that started under a limiter.
     pub fn rated(&self, limiter: &Limiter) -> &[(u64, u64)] {
-        self.rated.get(limiter).map(Vec::as_slice).unwrap_or_default()
+        self.rated.get(limiter).map_or_default(Vec::as_slice)
     }
 
     /// Returns the highest number of jobs that ran concurrently under a limiter.

@@ -235,7 +235,7 @@ fn violations(packages: &BTreeSet<String>, edges: &[Edge]) -> Vec<String> {
 /// all of them.
 fn transitive_dependencies<'a>(table: &BTreeMap<&'a str, &'a [&'a str]>, from: &str) -> BTreeSet<&'a str> {
     let mut found = BTreeSet::new();
-    let mut open: Vec<&str> = table.get(from).map(|uses| uses.to_vec()).unwrap_or_default();
+    let mut open: Vec<&str> = table.get(from).map_or_default(|uses| uses.to_vec());
     while let Some(next) = open.pop() {
         if found.insert(next) {
             open.extend(table.get(next).copied().unwrap_or_default());

@@ -96,8 +96,7 @@ impl Cluster {
             dir,
         };
         let scheme = if setup == Setup::Secure { "https" } else { "http" };
-        for (id, ports) in (1..=count).zip(ports.chunks_exact(3)) {
-            let [api, peer, metrics] = ports else { continue };
+        for (id, [api, peer, metrics]) in (1..=count).zip(ports.as_chunks().0) {
             let data = cluster.path().join(format!("node-{id}"));
             write!(
                 config,
@@ -109,8 +108,8 @@ impl Cluster {
         }
         if !delay.is_zero() {
             config.push_str("\n[dial]\n");
-            for (id, ports) in (1..).zip(ports.chunks_exact(3)) {
-                writeln!(config, "{id} = \"127.0.0.1:{}\"", cluster.network.route_to(ports[1])?)?;
+            for (id, &[_, peer, _]) in (1..).zip(ports.as_chunks().0) {
+                writeln!(config, "{id} = \"127.0.0.1:{}\"", cluster.network.route_to(peer)?)?;
             }
         }
         match setup {

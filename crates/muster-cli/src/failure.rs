@@ -275,7 +275,7 @@ impl Failure {
     pub(crate) fn render(&self, format: Format) -> String {
         match format {
             Format::Table => {
-                let hint = self.hint().map(|hint| format!(" ({hint})")).unwrap_or_default();
+                let hint = self.hint().map_or_default(|hint| format!(" ({hint})"));
                 format!("error: cannot {}: {}{hint}", self.action, self.message()).replace('\n', " ")
             }
             Format::Json => self.json().to_string(),

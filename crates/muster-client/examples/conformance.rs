@@ -102,7 +102,7 @@ async fn handle(payload: RawPayload, context: Context) -> Result<Bytes, JobError
         "payload": data,
     }));
     let _ended = Ended(context.clone());
-    for instruction in script.map(|script| script.instructions).unwrap_or_default() {
+    for instruction in script.map_or_default(|script| script.instructions) {
         let value = match (instruction.value, instruction.repeat) {
             (Value::String(text), Some(count)) => Value::String(text.repeat(count)),
             (value, _) => value,

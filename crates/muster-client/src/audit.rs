@@ -181,7 +181,7 @@ impl Client {
     pub async fn verify_audit(&self, checked: Option<&AuditChecked>) -> Result<AuditChecked> {
         let message = v1::VerifyAuditRequest {
             number: checked.map_or(0, |checked| checked.number),
-            hash: checked.map(|checked| checked.hash.clone()).unwrap_or_default(),
+            hash: checked.map_or_default(|checked| checked.hash.clone()),
         };
         let response = self.query(rpc!(AuditServiceClient::verify_audit), message).await?;
         Ok(AuditChecked {

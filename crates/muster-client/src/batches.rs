@@ -282,7 +282,7 @@ impl Client {
         while batches.len() < limit {
             let message = v1::ListBatchesRequest {
                 page_size: PAGE.min(limit - batches.len()) as u32,
-                after: batches.last().map(|last| last.id.clone()).unwrap_or_default(),
+                after: batches.last().map_or_default(|last| last.id.clone()),
                 parent: id_text(within),
             };
             let response = self.query(rpc!(BatchServiceClient::list_batches), message).await?;

@@ -68,7 +68,7 @@ pub enum Error {
         key: String,
     },
     /// The job that the caller was waiting for finished without succeeding.
-    #[error("job {id} finished as {state}{}", failure.as_ref().map(|f| format!(": {f}")).unwrap_or_default())]
+    #[error("job {id} finished as {state}{}", failure.as_ref().map_or_default(|f| format!(": {f}")))]
     JobEnded {
         /// ID of the job.
         id: String,

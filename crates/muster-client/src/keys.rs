@@ -232,7 +232,7 @@ impl Client {
             let message = v1::ListKeysRequest {
                 all_tenants,
                 page_size: 1_000,
-                after: keys.last().map(|(key, _)| key.id.clone()).unwrap_or_default(),
+                after: keys.last().map_or_default(|(key, _)| key.id.clone()),
             };
             let response = self.query(rpc!(KeyServiceClient::list_keys), message).await?;
             for mut key in response.keys {

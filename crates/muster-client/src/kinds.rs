@@ -96,7 +96,7 @@ impl Client {
         loop {
             let message = v1::ListKindsRequest {
                 page_size: PAGE,
-                after: all.last().map(|last| last.name.clone()).unwrap_or_default(),
+                after: all.last().map_or_default(|last| last.name.clone()),
                 ..v1::ListKindsRequest::default()
             };
             let page = self.query(rpc!(KindServiceClient::list_kinds), message).await?;

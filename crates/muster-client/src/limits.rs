@@ -409,7 +409,7 @@ impl Client {
             let message = v1::ListHeldOrdersRequest {
                 queue: queue.to_owned(),
                 page_size: 1_000,
-                after: all.last().map(|last| last.ordering_key.clone()).unwrap_or_default(),
+                after: all.last().map_or_default(|last| last.ordering_key.clone()),
             };
             let page = self.query(rpc!(QueueServiceClient::list_held_orders), message).await?;
             all.extend(page.orders.into_iter().map(|order| HeldOrder {

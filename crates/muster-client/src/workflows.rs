@@ -378,7 +378,7 @@ impl Client {
             }
             let message = v1::ListWorkflowsRequest {
                 page_size: PAGE.min(u32::try_from(left).unwrap_or(PAGE)),
-                after: workflows.last().map(|last| last.id.clone()).unwrap_or_default(),
+                after: workflows.last().map_or_default(|last| last.id.clone()),
             };
             let response = self.query(rpc!(WorkflowServiceClient::list_workflows), message).await?;
             workflows.extend(response.workflows.into_iter().map(WorkflowInfo::from));

@@ -405,8 +405,7 @@ fn table(args: &Args, events: &Events, facts: &Facts) -> Report {
     let example = verdict
         .example
         .as_ref()
-        .map(|path| format!(", e.g. {}", path.display()))
-        .unwrap_or_default();
+        .map_or_default(|path| format!(", e.g. {}", path.display()));
     report.add_check(
         "wrong results",
         wrong.to_string(),

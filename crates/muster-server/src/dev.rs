@@ -204,8 +204,7 @@ fn banner(config: &ServerConfig, dir: &str, kept: bool, took: Duration) -> Strin
     let nodes: Vec<_> = config.nodes.iter().map(|node| node.api.to_string()).collect();
     let metrics = config.nodes[0]
         .metrics
-        .map(|address| format!("http://{address}/metrics"))
-        .unwrap_or_default();
+        .map_or_default(|address| format!("http://{address}/metrics"));
     let sqs = config.nodes[0]
         .sqs
         .map(|address| format!("http://127.0.0.1:{}", address.port()));

@@ -39,7 +39,7 @@ fn subcommands(command: &Command) -> impl Iterator<Item = &Command> {
 
 fn describe(argument: &Arg) -> String {
     let help = argument.get_long_help().or(argument.get_help());
-    let mut text = help.map(ToString::to_string).unwrap_or_default();
+    let mut text = help.map_or_default(ToString::to_string);
     if argument.get_action().takes_values() {
         let defaults = argument
             .get_default_values()

@@ -195,7 +195,7 @@ async fn lossy_proxy(node: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
-        for number in 1_u32.. {
+        for number in 1..=u32::MAX {
             let (mut worker, _) = listener.accept().await.unwrap();
             let mut node = TcpStream::connect(&node).await.unwrap();
             tokio::spawn(async move {

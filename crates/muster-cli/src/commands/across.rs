@@ -122,7 +122,7 @@ pub(super) struct Count {
 impl Count {
     /// Formats the number of jobs and of tenants, such as `12 job(s) in 3 tenant(s)`.
     pub(super) fn text(self) -> String {
-        let tenants = self.tenants.map(in_tenants).unwrap_or_default();
+        let tenants = self.tenants.map_or_default(in_tenants);
         format!("{} job(s){tenants}", human::count(self.jobs))
     }
 

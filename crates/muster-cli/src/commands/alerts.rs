@@ -268,7 +268,7 @@ pub(super) async fn run(run: &Run, verb: Verb) -> Result<(), Failure> {
 /// the rules cannot be listed.
 async fn check_min_duration(client: &Client, name: &str) -> Result<(), Failure> {
     let listed = client.list_alerts(proto::ListAlertsRequest::default()).await;
-    let statuses = listed.map(|listed| listed.rules).unwrap_or_default();
+    let statuses = listed.map_or_default(|listed| listed.rules);
     let mut rules = statuses.into_iter().filter_map(|status| status.rule);
     if rules.any(|rule| rule.name == name && rule.min_duration.is_none()) {
         let message = "the cluster stored the rule but ignored this option; install release 0.4 on all nodes and run `muster cluster upgrade`";

@@ -169,7 +169,7 @@ fn set(contexts: &mut Contexts, name: &str, options: Options) -> Result<(), Fail
 }
 
 fn row(contexts: &Contexts, name: &str, context: &Context) -> Vec<String> {
-    let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string()).unwrap_or_default();
+    let path = |path: &Option<PathBuf>| path.as_ref().map_or_default(|path| path.display().to_string());
     let is_current = contexts.current.as_deref() == Some(name);
     vec![
         name.to_owned(),

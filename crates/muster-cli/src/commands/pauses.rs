@@ -37,7 +37,7 @@ impl Pauses {
             Some(by) => format!("by {by}, {}", message::relative(pause.at)),
             None => message::relative(pause.at),
         };
-        self.find(name).map(text).unwrap_or_default()
+        self.find(name).map_or_default(text)
     }
 
     /// Appends who paused the queue or kind `name`, and when, to the notes in the last cell of its table row.

@@ -410,7 +410,7 @@ fn options_reject_empty_values_with_known_exceptions() {
         for option in command.get_arguments().filter_map(clap::Arg::get_long) {
             let empty = format!("--{option}=");
             let parsed = parse(path.iter().copied().chain([empty.as_str()]));
-            let message = parsed.err().map(|error| error.to_string()).unwrap_or_default();
+            let message = parsed.err().map_or_default(|error| error.to_string());
             // Check only the first line, because the usage text and hints below it also name options.
             if !message
                 .lines()

@@ -128,7 +128,7 @@ impl Source<'_> {
             }
             _ => vec![scalar(value)?],
         };
-        let prefix = option.map(|option| option + "=").unwrap_or_default();
+        let prefix = option.map_or_default(|option| option + "=");
         Ok(values.iter().map(|value| format!("{prefix}{value}")).collect())
     }
 

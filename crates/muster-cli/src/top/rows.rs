@@ -100,7 +100,7 @@ fn number(by: u64) -> Cell {
 
 fn length(length: Option<Duration>) -> Cell {
     Cell {
-        text: length.map(human::duration).unwrap_or_default(),
+        text: length.map_or_default(human::duration),
         by: Some(length.map_or(0, |length| u64::try_from(length.as_millis()).unwrap_or(u64::MAX))),
     }
 }
@@ -169,7 +169,7 @@ pub(super) fn job(job: &JobInfo, now: SystemTime) -> Item {
                 by: Some(job.attempts.into()),
             },
             Cell {
-                text: percent.map(|percent| format!("{percent}%")).unwrap_or_default(),
+                text: percent.map_or_default(|percent| format!("{percent}%")),
                 by: Some(percent.unwrap_or_default()),
             },
             text(&job.queue),
@@ -218,9 +218,7 @@ pub(super) fn tenant(tenant: &TenantInfo, per_second: Option<u64>) -> Item {
             number(tenant.running_slots),
             number(tenant.available),
             Cell {
-                text: per_second
-                    .map(|tenths| format!("{}.{}", tenths / 10, tenths % 10))
-                    .unwrap_or_default(),
+                text: per_second.map_or_default(|tenths| format!("{}.{}", tenths / 10, tenths % 10)),
                 by: Some(per_second.unwrap_or_default()),
             },
             number(tenant.totals.dead),

@@ -16,8 +16,7 @@ const FIRING_MAX: usize = 50;
 pub(crate) fn condition(rule: &AlertRule) -> String {
     let window = rule
         .window
-        .map(|window| format!(" in {}", length(Some(window))))
-        .unwrap_or_default();
+        .map_or_default(|window| format!(" in {}", length(Some(window))));
     let condition = match &rule.condition {
         Some(Condition::FailureRate(rate)) => format!("failure rate above {}%{window}", rate.percent),
         Some(Condition::DeadJobs(jobs)) => format!("at least {jobs} dead job(s){window}"),

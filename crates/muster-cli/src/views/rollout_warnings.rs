@@ -117,5 +117,5 @@ fn is_before(time: Option<Timestamp>, other: Option<Timestamp>) -> bool {
 }
 
 fn target(rollout: &Rollout) -> String {
-    rollout.target.as_ref().map(rollouts::target).unwrap_or_default()
+    rollout.target.as_ref().map_or_default(rollouts::target)
 }

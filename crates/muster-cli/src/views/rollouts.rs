@@ -46,7 +46,7 @@ pub(crate) fn rows(rollout: &Rollout) -> Vec<Vec<String>> {
     let how = if rollout.automatic { " automatically" } else { "" };
     let row = |build: &str, share: &str, results: Option<&BuildResults>| {
         let mut row = vec![
-            rollout.target.as_ref().map(target).unwrap_or_default(),
+            rollout.target.as_ref().map_or_default(target),
             format!("{}{how}", state(rollout).replace('_', " ")),
             optional(build).unwrap_or("(none)").to_owned(),
             share.to_owned(),

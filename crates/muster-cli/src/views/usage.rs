@@ -103,9 +103,7 @@ pub(crate) fn csv(report: &GetUsageResponse, by: &[UsageDimension]) -> String {
             row.stored_byte_days.to_string(),
             rounded(row.cost, COST_PLACES),
             rounded(row.cost_per_job, COST_PER_JOB_PLACES),
-            row.projected_cost
-                .map(|cost| rounded(cost, COST_PLACES))
-                .unwrap_or_default(),
+            row.projected_cost.map_or_default(|cost| rounded(cost, COST_PLACES)),
             csv_text(currency(report)),
         ];
         let names = by.iter().map(|dimension| csv_text(name(row, *dimension)));

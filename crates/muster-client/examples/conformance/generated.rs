@@ -50,7 +50,7 @@ pub async fn handle(job: Generated, context: Context) -> Outcome {
 }
 
 fn body(node: &Value) -> &[Value] {
-    node["body"].as_array().map(Vec::as_slice).unwrap_or_default()
+    node["body"].as_array().map_or_default(Vec::as_slice)
 }
 
 fn duration(node: &Value) -> Duration {

@@ -183,7 +183,7 @@ impl Codec {
         };
         let what = DataType::Result;
         let sealed = keyring.seal(Binding { what, tenant, kind }, job, result.into());
-        let content = sealed.map(|sealed| sealed.bytes).unwrap_or_default();
+        let content = sealed.map_or_default(|sealed| sealed.bytes);
         [marker::RESULT, keyring.current().as_bytes(), &[0], &content]
             .concat()
             .into()
@@ -209,7 +209,7 @@ impl Codec {
         };
         let what = DataType::Error;
         let sealed = keyring.seal(Binding { what, tenant, kind }, "", text.into_bytes());
-        let content = BASE64_STANDARD.encode(sealed.map(|sealed| sealed.bytes).unwrap_or_default());
+        let content = BASE64_STANDARD.encode(sealed.map_or_default(|sealed| sealed.bytes));
         format!("{}{};{content}", marker::TEXT, keyring.current())
     }
 

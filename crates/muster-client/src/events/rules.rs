@@ -112,7 +112,7 @@ impl Client {
     pub async fn event_rules(&self) -> Result<Vec<EventRuleInfo>> {
         let mut rules: Vec<EventRuleInfo> = Vec::new();
         loop {
-            let after = rules.last().map(|last| last.name.clone()).unwrap_or_default();
+            let after = rules.last().map_or_default(|last| last.name.clone());
             let message = v1::ListEventRulesRequest { page_size: 0, after };
             let response = self.query(rpc!(EventServiceClient::list_event_rules), message).await?;
             rules.extend(response.rules.into_iter().map(EventRuleInfo::from));

@@ -107,7 +107,7 @@ impl Client {
             self.codec().open_hook(&job.tenant, &mut hook);
             Some(Box::new(NextJob::from(hook)))
         });
-        let checkpoint = message.map(|job| job.checkpoint.clone()).unwrap_or_default();
+        let checkpoint = message.map_or_default(|job| job.checkpoint.clone());
         let backoff_list = match message.and_then(|job| job.backoff.as_ref()?.policy.as_ref()) {
             Some(v1::backoff::Policy::List(list)) => list
                 .delays

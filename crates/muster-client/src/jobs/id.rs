@@ -79,7 +79,7 @@ impl FromStr for JobId {
 
 /// Formats an optional ID for the wire format, in which an empty string means no ID.
 pub(crate) fn id_text(id: Option<JobId>) -> String {
-    id.map(|id| id.to_string()).unwrap_or_default()
+    id.map_or_default(|id| id.to_string())
 }
 
 #[cfg(test)]

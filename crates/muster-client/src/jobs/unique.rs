@@ -146,7 +146,7 @@ impl UniqueOptions {
             return Ok(None);
         }
         let (until, hold_for) = self.until.map(UniqueUntil::to_proto).transpose()?.unwrap_or_default();
-        let on_conflict = self.on_conflict.map(OnConflict::to_proto).unwrap_or_default();
+        let on_conflict = self.on_conflict.map_or_default(OnConflict::to_proto);
         Ok(Some(v1::Unique {
             key: text("unique.key", self.key)?,
             until: until.into(),

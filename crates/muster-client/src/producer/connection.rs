@@ -83,6 +83,7 @@ pub(super) struct OpenFailure {
 
 /// Sleeps for `wait`, asks the node at `first` for the leader, and opens an enqueue stream to the leader or else to
 /// another usable node. Every step has a timeout.
+#[expect(clippy::result_large_err, reason = "it is called once per connection")]
 pub(super) async fn open(
     members: Arc<Members>,
     caller: Caller,
@@ -196,10 +197,7 @@ impl Connection {
     /// calls (tickets), each with its number of jobs.
     pub(super) fn take(&mut self, sequence: u64, now: Instant) -> Vec<(usize, Option<Ticket>)> {
         self.last_response_at = Some(now);
-        self.in_flight
-            .remove(&sequence)
-            .map(|frame| frame.tickets)
-            .unwrap_or_default()
+        self.in_flight.remove(&sequence).map_or_default(|frame| frame.tickets)
     }
 
     pub(super) fn is_idle(&self) -> bool {

@@ -124,7 +124,7 @@ impl JobDefaults {
             preferred_labels: labels(&self.preferred_labels),
             unique_until: unique_until.into(),
             unique_hold_for,
-            on_conflict: self.on_conflict.map(OnConflict::to_proto).unwrap_or_default().into(),
+            on_conflict: self.on_conflict.map_or_default(OnConflict::to_proto).into(),
             retain_steps: false,
             fail_on_timeout: None,
         })

@@ -269,7 +269,7 @@ impl Client {
         loop {
             let message = v1::ListSchedulesRequest {
                 page_size: PAGE,
-                after: schedules.last().map(|last| last.name.clone()).unwrap_or_default(),
+                after: schedules.last().map_or_default(|last| last.name.clone()),
             };
             let response = self.query(rpc!(ScheduleServiceClient::list_schedules), message).await?;
             schedules.extend(response.schedules.into_iter().map(ScheduleInfo::from));

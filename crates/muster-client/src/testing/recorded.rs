@@ -57,12 +57,9 @@ impl RecordedJob {
             id: spec.id.parse().unwrap_or_default(),
             queue: spec.queue,
             kind: spec.kind,
-            payload: spec
-                .payload
-                .map(|payload| {
-                    crate::compression::decode(payload.data.clone(), payload.encoding()).unwrap_or(payload.data)
-                })
-                .unwrap_or_default(),
+            payload: spec.payload.map_or_default(|payload| {
+                crate::compression::decode(payload.data.clone(), payload.encoding()).unwrap_or(payload.data)
+            }),
             priority: (spec.priority != 0).then(|| Priority::from_proto(spec.priority)),
             delay: spec.delay.and_then(|delay| delay.try_into().ok()),
             run_at: time(spec.run_at),

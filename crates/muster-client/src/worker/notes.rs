@@ -91,10 +91,7 @@ impl Notes {
     }
 
     pub(super) fn progress_history(&self) -> Vec<v1::Progress> {
-        self.history
-            .as_ref()
-            .map(|history| history.lock().clone())
-            .unwrap_or_default()
+        self.history.as_ref().map_or_default(|history| history.lock().clone())
     }
 
     pub(super) fn unsent_checkpoint(&self, fence: u64) -> Option<bytes::Bytes> {

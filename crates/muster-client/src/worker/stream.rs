@@ -54,6 +54,7 @@ pub(super) struct OpenFailure {
 
 /// Opens a worker session on the leader, or on another node if the leader is unknown or is being avoided. `delay`
 /// replaces the client's backoff, and `limit` is the timeout of each step.
+#[expect(clippy::result_large_err, reason = "it is called once per connection")]
 pub(super) async fn open(
     client: Client,
     hello: v1::WorkerHello,

@@ -171,20 +171,14 @@ impl Core {
     /// Returns the checkpoint that an attempt of a live job has saved, which is empty if there is none.
     pub fn checkpoint_of(&self, id: JobId) -> Lookup<Bytes> {
         if let Some(&cold) = self.steps.cold.get(&id) {
-            return self.defer(move |store| {
-                Ok(store
-                    .steps(id, cold.parts)?
-                    .checkpoint
-                    .map(|row| row.data)
-                    .unwrap_or_default())
-            });
+            return self.defer(move |store| Ok(store.steps(id, cold.parts)?.checkpoint.map_or_default(|row| row.data)));
         }
         if !self.may_be_cold(id) {
             return Lookup::Ready(self.resident_checkpoint(id));
         }
         self.defer(move |store| {
             let row = store.find_with_steps(id)?.and_then(|record| record.notes.checkpoint);
-            Ok(row.map(|row| row.data).unwrap_or_default())
+            Ok(row.map_or_default(|row| row.data))
         })
     }
 

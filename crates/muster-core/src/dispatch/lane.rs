@@ -148,10 +148,7 @@ impl Lane {
     }
 
     fn cold_level(&self, priority: Priority) -> ColdList {
-        self.cold
-            .as_ref()
-            .map(|cold| cold.levels[priority as usize])
-            .unwrap_or_default()
+        self.cold.as_ref().map_or_default(|cold| cold.levels[priority as usize])
     }
 
     /// Returns one bit for each priority of which the lane has had a resident available job.

@@ -128,10 +128,7 @@ impl Notes {
 
     /// Returns the checkpoint that the job's next attempt receives, which is empty if there is none.
     pub(crate) fn checkpoint(&self, job: JobId) -> Bytes {
-        self.checkpoints
-            .get(&job)
-            .map(|row| row.data.clone())
-            .unwrap_or_default()
+        self.checkpoints.get(&job).map_or_default(|row| row.data.clone())
     }
 
     pub(crate) fn changes_len(&self) -> usize {

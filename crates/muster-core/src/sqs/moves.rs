@@ -127,7 +127,7 @@ impl Core {
         let message = SqsMessage {
             sent_at: self.time_of_day(),
             dead_letter_of: None,
-            ..spec.sqs().map(SqsMessage::resent).unwrap_or_default()
+            ..spec.sqs().map_or_default(SqsMessage::resent)
         };
         self.enqueue_moved(&spec, &destination, message);
         task.moved += 1;

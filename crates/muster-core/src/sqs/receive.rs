@@ -134,7 +134,7 @@ impl Core {
         };
         let (job, is_received) = (&self.jobs[number], self.is_received(number));
         let latest = match &job.run {
-            Some(run) => Some(run.lease).filter(|_| is_received),
+            Some(run) => is_received.then_some(run.lease),
             None => job.rare.as_ref().and_then(|rare| Some(rare.past.last()?.lease)),
         };
         let is_latest = latest == Some(request.lease);

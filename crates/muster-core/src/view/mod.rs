@@ -172,7 +172,7 @@ impl Core {
             paused: pause.is_some(),
             note: pause.unwrap_or_default(),
             weight: queue.map_or(0, |queue| queue.weight),
-            live: queue.map(|queue| queue.live).unwrap_or_default(),
+            live: queue.map_or_default(|queue| queue.live),
             oldest_available_at: 0,
             unroutable: 0,
             defaults: defaults.unwrap_or_default(),

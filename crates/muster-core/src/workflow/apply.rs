@@ -242,7 +242,7 @@ impl Core {
             .member()
             .map_or(&[][..], |member| &member.parents);
         let edge = parents.binary_search_by_key(&parent.position, |edge| edge.position);
-        let need = edge.map(|edge| parents[edge].need).unwrap_or_default();
+        let need = edge.map_or_default(|edge| parents[edge].need);
         let message = if need.is_met_by(state) {
             node.pending -= 1;
             if node.pending > 0 {

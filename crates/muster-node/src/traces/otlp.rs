@@ -135,7 +135,7 @@ impl JobTrace {
             "traceId": format!("{:032x}", self.context.trace),
             "spanId": format!("{:016x}", self.span_id(position)),
             "traceState": self.trace_state.as_deref().unwrap_or_default(),
-            "parentSpanId": parent.map(|id| format!("{id:016x}")).unwrap_or_default(),
+            "parentSpanId": parent.map_or_default(|id| format!("{id:016x}")),
             "name": description.name,
             "kind": SPAN_KIND_INTERNAL,
             "startTimeUnixNano": nanos(times[0]).to_string(),

@@ -126,7 +126,7 @@ impl<'a> Opener<'a> {
         // The last chunk is decrypted by `finish`.
         let whole = (self.rest.len().saturating_sub(1)) / (CHUNK + TAG_LEN);
         let mut rest = std::mem::take(&mut self.rest);
-        for chunk in rest.chunks_exact_mut(CHUNK + TAG_LEN).take(whole) {
+        for chunk in rest.as_chunks_mut::<{ CHUNK + TAG_LEN }>().0.iter_mut().take(whole) {
             self.process_chunk(chunk, false, out)?;
         }
         rest.drain(..whole * (CHUNK + TAG_LEN));

@@ -121,7 +121,7 @@ impl FromStr for JoinToken {
 
 /// Parses exactly 64 hexadecimal digits.
 fn bytes(text: &str) -> Option<[u8; 32]> {
-    let digits = text.as_bytes().chunks_exact(2);
+    let digits = text.as_bytes().as_chunks::<2>().0.iter();
     let bytes: Option<Vec<u8>> = digits
         .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok())
         .collect();

@@ -149,7 +149,7 @@ impl LeaderState {
             purged,
             matched,
             answering,
-            since: self.seen.map(|(_, at)| now - at).unwrap_or_default(),
+            since: self.seen.map_or_default(|(_, at)| now - at),
             silence: now - self.last_response_at,
         };
         (view, *stored.log_id())
@@ -199,11 +199,7 @@ impl LeaderState {
                 other => Err(format!("could not transfer leadership to node {to}: {other:?}")),
             },
             MembershipAction::Drain(node) => {
-                let replaced = view
-                    .change
-                    .as_ref()
-                    .map(|row| row.change.to_string())
-                    .unwrap_or_default();
+                let replaced = view.change.as_ref().map_or_default(|row| row.change.to_string());
                 self.propose(ClusterCommand::Drain {
                     node,
                     drained: true,

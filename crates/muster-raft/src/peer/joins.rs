@@ -39,7 +39,7 @@ pub(super) async fn join(
     let command = ClusterCommand::Join {
         node,
         hash: join::hash(&request.secret),
-        instance: request.instance.map(convert::cluster_in).unwrap_or_default(),
+        instance: request.instance.map_or_default(convert::cluster_in),
         peer: request.peer.into(),
         api: request.api.into(),
     };

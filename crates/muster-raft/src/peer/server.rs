@@ -167,7 +167,7 @@ impl PeerServer {
 
 fn check_header(node: NodeId, cluster: u128, header: Option<wire::Header>) -> Result<NodeId, Status> {
     let header = header.ok_or_else(|| Status::invalid_argument("the message has no header"))?;
-    let theirs = header.cluster.map(convert::cluster_in).unwrap_or_default();
+    let theirs = header.cluster.map_or_default(convert::cluster_in);
     if theirs != cluster {
         return Err(Status::failed_precondition(format!(
             "the message is from node {} of cluster {theirs:032x}, but this is node {node} of cluster {cluster:032x}",
@@ -338,7 +338,7 @@ impl Peer for PeerServer {
     ) -> Result<Response<wire::BootstrapReply>, Status> {
         let request = request.into_inner();
         self.for_this_node(request.to)?;
-        let cluster = request.cluster.map(convert::cluster_in).unwrap_or_default();
+        let cluster = request.cluster.map_or_default(convert::cluster_in);
         if cluster == 0 {
             return Err(Status::invalid_argument("the cluster id is missing"));
         }
@@ -381,7 +381,7 @@ impl Peer for PeerServer {
         let outcome = running.raft.handle_transfer_leader(message).await.map_err(stopped)?;
         failpoint!("peer.transfer_leader.before_answer", stopped);
         Ok(Response::new(wire::TransferLeaderReply {
-            refused: outcome.err().map(|error| error.to_string()).unwrap_or_default(),
+            refused: outcome.err().map_or_default(|error| error.to_string()),
         }))
     }
 

@@ -77,7 +77,7 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
         } => {
             effects.push(Effect::Throttled {
                 // A shared limiter has no tenant.
-                tenant: core.tenant(*tenant).map(|tenant| tenant.name).unwrap_or_default(),
+                tenant: core.tenant(*tenant).map_or_default(|tenant| tenant.name),
                 key: name.clone(),
                 until: *until,
             });

@@ -152,11 +152,7 @@ fn token_error(refusal: Refusal) -> Error {
 
 fn of_token(token: &Token, options: &ProviderOptions) -> Result<GrantedRoles, Error> {
     let values = token.texts(&options.role_claim);
-    let named = options
-        .tenant_claim
-        .as_ref()
-        .map(|claim| token.texts(claim))
-        .unwrap_or_default();
+    let named = options.tenant_claim.as_ref().map_or_default(|claim| token.texts(claim));
     let fits = |mapping: &&RoleOf| values.contains(&&*mapping.value);
     let roles: Vec<_> = options
         .roles

@@ -151,7 +151,7 @@ pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
         error,
         attempt_error,
         result: bytes::Bytes::new(),
-        redriven_from: row.redriven_from.map(|id| id.to_string()).unwrap_or_default(),
+        redriven_from: row.redriven_from.map_or_default(|id| id.to_string()),
         idempotency_key: spec.idempotency_key.as_deref().unwrap_or_default().to_owned(),
         metadata: pairs(&spec.metadata),
         changed_index: row.changed_index,
@@ -170,7 +170,7 @@ pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
             .scheduled_by()
             .map_or_else(String::new, |(schedule, _)| schedule.to_owned()),
         scheduled_for: spec.scheduled_by().and_then(|(_, instant)| instant.parse().ok()),
-        redriven_as: row.redriven_as.map(|id| id.to_string()).unwrap_or_default(),
+        redriven_as: row.redriven_as.map_or_default(|id| id.to_string()),
         group: group_name(row.group),
         backoff: Some(options::backoff(&spec.options.backoff)),
         attempt_timeout: some_millis(spec.options.attempt_timeout),
@@ -206,7 +206,7 @@ pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
         lease_until: None,
         on_cancel_job: on_cancel(spec).map(|next| options::spec(next, false)),
         workflow: id(spec.member().map(|member| member.workflow)),
-        workflow_job: spec.member().map(|member| member.name.to_string()).unwrap_or_default(),
+        workflow_job: spec.member().map_or_default(|member| member.name.to_string()),
         batch: id(spec.batch().map(|place| place.batch)),
         wait_for: spec.wait().map(events::wait).map(Box::new),
         event: events::received(spec, false).map(Box::new),
@@ -217,7 +217,7 @@ pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
         timeline: Vec::new(),
         suspended: row.awaited_steps > 0,
         suspensions: row.suspensions,
-        parent_step: spec.parent_step().map(ToString::to_string).unwrap_or_default(),
+        parent_step: spec.parent_step().map_or_default(ToString::to_string),
         generation: row.generation(),
         unread_signals: row.unread_signals() as u32,
         successor: id(row.successor()),
@@ -233,7 +233,7 @@ pub(super) fn on_cancel(spec: &JobSpec) -> Option<&JobSpec> {
 
 /// Formats an optional id. `None` becomes an empty string.
 pub(crate) fn id(id: Option<JobId>) -> String {
-    id.map(|id| id.to_string()).unwrap_or_default()
+    id.map_or_default(|id| id.to_string())
 }
 
 /// Converts the error of a job or attempt to protobuf, including its stack trace.
@@ -272,8 +272,7 @@ fn errors(
 pub(crate) fn ordering_key(spec: &JobSpec) -> String {
     spec.ordering
         .as_ref()
-        .map(|ordering| ordering.key.to_string())
-        .unwrap_or_default()
+        .map_or_default(|ordering| ordering.key.to_string())
 }
 
 /// Converts the job's ordering policy, which determines whether a dead job blocks later jobs with the same key.

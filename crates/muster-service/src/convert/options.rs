@@ -118,7 +118,7 @@ pub(crate) fn defaults(defaults: &JobDefaults) -> Option<v1::JobDefaults> {
     if *defaults == JobDefaults::default() {
         return None;
     }
-    let (unique_until, unique_hold_for) = defaults.unique_until.map(until).unwrap_or_default();
+    let (unique_until, unique_hold_for) = defaults.unique_until.map_or_default(until);
     Some(v1::JobDefaults {
         max_attempts: defaults.max_attempts.unwrap_or_default(),
         max_crashes: defaults.max_crashes.unwrap_or_default(),
@@ -127,13 +127,13 @@ pub(crate) fn defaults(defaults: &JobDefaults) -> Option<v1::JobDefaults> {
         expires_in: defaults.expires_in.map(millis),
         heartbeat_timeout: defaults.heartbeat_timeout.map(millis),
         deadline: defaults.deadline.map(millis),
-        priority: defaults.priority.map(priority).unwrap_or_default(),
+        priority: defaults.priority.map_or_default(priority),
         slots: defaults.slots.unwrap_or_default(),
         required_labels: pairs(&defaults.required_labels),
         preferred_labels: pairs(&defaults.preferred_labels),
         unique_until: unique_until.into(),
         unique_hold_for,
-        on_conflict: defaults.on_conflict.map(on_conflict).unwrap_or_default().into(),
+        on_conflict: defaults.on_conflict.map_or_default(on_conflict).into(),
         retain_steps: defaults.retain_steps == Some(true),
         fail_on_timeout: defaults.fail_on_timeout,
     })

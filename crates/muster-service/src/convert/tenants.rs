@@ -117,8 +117,8 @@ pub(crate) fn kind_of(view: &KindView) -> v1::Kind {
 pub(crate) fn held_order(view: &OrderView) -> v1::HeldOrder {
     v1::HeldOrder {
         ordering_key: view.key.to_string(),
-        held_by: view.held_by.map(|job| job.to_string()).unwrap_or_default(),
-        next: view.first.map(|job| job.to_string()).unwrap_or_default(),
+        held_by: view.held_by.map_or_default(|job| job.to_string()),
+        next: view.first.map_or_default(|job| job.to_string()),
         waiting: view.jobs,
     }
 }

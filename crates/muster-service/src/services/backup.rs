@@ -133,7 +133,7 @@ fn backup(created: &Created) -> v1::Backup {
         new_bytes: created.new_bytes,
         live_jobs: jobs.total(),
         took: Some(convert::duration(created.took)),
-        signed_by: created.signed_by.map(|key| key.to_string()).unwrap_or_default(),
+        signed_by: created.signed_by.map_or_default(|key| key.to_string()),
     }
 }
 
@@ -146,7 +146,7 @@ fn status(node: u64, status: BackupStatus) -> v1::GetBackupStatusResponse {
         signed_by: status.signed_by.unwrap_or_default(),
         encrypted_to: status.encrypted_to.unwrap_or_default(),
         running: status.running,
-        last_id: last.as_ref().map(|last| last.id.clone()).unwrap_or_default(),
+        last_id: last.as_ref().map_or_default(|last| last.id.clone()),
         last_finished: last.as_ref().map(|last| instant(last.finished)),
         last_log_index: of(|last| last.index),
         last_bytes: of(|last| last.bytes),

@@ -141,7 +141,7 @@ impl Api {
         _: v1::GetCallerRequest,
     ) -> Result<v1::GetCallerResponse, Error> {
         Ok(v1::GetCallerResponse {
-            name: caller.access.name().map(ToString::to_string).unwrap_or_default(),
+            name: caller.access.name().map_or_default(ToString::to_string),
             tenant: caller.tenant.to_string(),
             rights: caller.access.rights().into_iter().map(Into::into).collect(),
             dashboard_read_only: self.is_dashboard_read_only(),
@@ -235,7 +235,7 @@ impl Api {
                     .map_or_else(|| Some("*".into()), |id| core.tenant_name(id).cloned())
             };
             let shown = |grant: &Grant| v1::Grant {
-                tenant: name(grant).map(|name| name.to_string()).unwrap_or_default(),
+                tenant: name(grant).map_or_default(|name| name.to_string()),
                 role: wire_role(grant.role).into(),
             };
             row.grants.iter().map(shown).collect()

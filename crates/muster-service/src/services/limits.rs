@@ -170,12 +170,8 @@ impl Api {
         };
         let explain = |mut view: LimiterView| {
             let own = own.iter().find(|own| own.rules == view.rules);
-            view.waiters = own.map(|own| own.waiters.clone()).unwrap_or_default();
-            explanation(
-                &view,
-                own.map(|_| holders.to_vec()).unwrap_or_default(),
-                self.time_of_day(),
-            )
+            view.waiters = own.map_or_default(|own| own.waiters.clone());
+            explanation(&view, own.map_or_default(|_| holders.to_vec()), self.time_of_day())
         };
         shown.into_iter().map(explain).collect()
     }

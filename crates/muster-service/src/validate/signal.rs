@@ -55,7 +55,7 @@ pub(crate) fn start_job(mut job: v1::JobSpec, tenant: &str, context: &mut Contex
     field::absent(&given, "no value, because the unique key identifies the job")?;
     // Explicit values take precedence over the defaults of the queue and kind.
     job.unique = Some(v1::Unique {
-        key: job.unique.map(|unique| unique.key).unwrap_or_default(),
+        key: job.unique.map_or_default(|unique| unique.key),
         until: v1::UniqueUntil::Finished.into(),
         on_conflict: v1::OnConflict::Reject.into(),
         ..v1::Unique::default()

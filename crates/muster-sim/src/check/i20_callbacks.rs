@@ -80,7 +80,7 @@ impl Batches {
             BatchEffect::Opened { parent, occasions }
                 if self.all.get(&id).is_none_or(|old| old.is_due(Occasion::Complete)) =>
             {
-                let mut chain = parent.map(|parent| self.of(parent).chain.clone()).unwrap_or_default();
+                let mut chain = parent.map_or_default(|parent| self.of(parent).chain.clone());
                 chain.push(id);
                 if self.all.get(&id).is_some_and(|old| old.sealed) {
                     self.reused_at.insert(id, index);

@@ -177,7 +177,7 @@ fn check_against_log(facts: &Facts, findings: &mut Findings) {
                 }
                 Effect::Granted { job, .. } => {
                     grants += 1;
-                    let own = jobs.get(job).map(<[PauseTarget; 2]>::as_slice).unwrap_or_default();
+                    let own = jobs.get(job).map_or_default(<[PauseTarget; 2]>::as_slice);
                     for (is_kind, _, name) in own.iter().filter(|what| stopped.contains(*what)) {
                         findings.add_violation([entry.line], || {
                             let what = if *is_kind { "kind" } else { "queue" };

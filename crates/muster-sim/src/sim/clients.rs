@@ -420,9 +420,9 @@ impl World<'_> {
                 Answer::Jobs(jobs.unwrap_or_default().iter().map(|row| seen(row)).collect())
             }
             Operation::Stats { tenant, queue } => {
-                let queues = core.tenant_id(tenant).map(|id| core.queues(id)).unwrap_or_default();
+                let queues = core.tenant_id(tenant).map_or_default(|id| core.queues(id));
                 let view = queues.iter().find(|view| queue.as_ref() == Some(&view.name));
-                Answer::Stats(view.map(|view| counts(&view.live)).unwrap_or_default())
+                Answer::Stats(view.map_or_default(|view| counts(&view.live)))
             }
             _ => Answer::Done,
         }

@@ -21,7 +21,7 @@ fn options(seed: u64) -> Options {
 }
 
 fn findings(outcome: &Outcome) -> String {
-    let tally = outcome.tally.as_ref().map(ToString::to_string).unwrap_or_default();
+    let tally = outcome.tally.as_ref().map_or_default(ToString::to_string);
     format!("{:?}\n{tally}", outcome.failures)
 }
 

@@ -257,8 +257,7 @@ async fn verify(run: &Run, args: &VerifyArgs) -> Result<(), Failure> {
         .load_if_present(&action)
         // `open` has already failed if the configuration is required.
         .unwrap_or_default()
-        .map(|config| config.payloads)
-        .unwrap_or_default();
+        .map_or_default(|config| config.payloads);
     options.url = args.payloads_url.clone().or(options.url);
     let payloads = Payloads::open(&options).map_err(to_failure)?;
     let verified =

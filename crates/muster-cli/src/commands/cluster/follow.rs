@@ -242,9 +242,7 @@ fn show(run: &Run, change: &MembershipChange) {
         (Some(from), Some(to)) => to.duration_since(from).ok(),
         _ => None,
     };
-    let took = took
-        .map(|took| format!(" in {}", human::duration(took)))
-        .unwrap_or_default();
+    let took = took.map_or_default(|took| format!(" in {}", human::duration(took)));
     run.output.text(
         cluster::json_output::change(change),
         &format!("{}: {}{took}", change.change, change.outcome),

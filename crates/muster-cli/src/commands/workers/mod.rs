@@ -209,7 +209,7 @@ async fn report(
     let rejected = state.map_err(failed)?.is_some_and(|state| state != JobState::Succeeded);
     let job = run.client.get(id).await.map_err(failed)?;
     if rejected {
-        let why = job.attempt_failure.map(|why| why.to_string()).unwrap_or_default();
+        let why = job.attempt_failure.map_or_default(|why| why.to_string());
         return Err(Failure::local(
             format!("complete job {id}, which is {}", job.state),
             why,

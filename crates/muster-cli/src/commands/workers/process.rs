@@ -156,7 +156,7 @@ impl JobCommand {
             .env("MUSTER_JOB_CONTENT_TYPE", &payload.content_type)
             .env(
                 "MUSTER_JOB_REPLAY_OF",
-                context.replay_of().map(|id| id.to_string()).unwrap_or_default(),
+                context.replay_of().map_or_default(|id| id.to_string()),
             )
             .env("MUSTER_JOB_DEBUG", if context.is_debug() { "true" } else { "" })
             .stdin(Stdio::piped())

@@ -106,8 +106,8 @@ pub(crate) fn status(status: &ClusterStatus, usage: Option<&BacklogUsage>) -> St
         ("durability", status.durability.clone()),
         ("disk", disk(status)),
         ("memory", memory(&status.memory)),
-        ("backlog", usage.map(backlog::size_with_warning).unwrap_or_default()),
-        ("residency", usage.map(backlog::residency).unwrap_or_default()),
+        ("backlog", usage.map_or_default(backlog::size_with_warning)),
+        ("residency", usage.map_or_default(backlog::residency)),
         ("clocks", clocks(status)),
     ];
     if status.storage.refilling {

@@ -211,9 +211,7 @@ fn line(reason: &WaitReason, explained: &JobExplanation, bounds: LowerBounds, no
         WaitReason::Paused { level, name, note } => {
             let pattern = note.strip_prefix("paused in all tenants that match ");
             let pattern = pattern.and_then(|rest| rest.split(':').next());
-            let option = pattern
-                .map(|pattern| format!(" --tenants '{pattern}'"))
-                .unwrap_or_default();
+            let option = pattern.map_or_default(|pattern| format!(" --tenants '{pattern}'"));
             let note = if note.is_empty() {
                 String::new()
             } else {

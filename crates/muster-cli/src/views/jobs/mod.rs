@@ -91,7 +91,7 @@ fn page_with(job: &JobInfo, details: Option<&JobDetails>, now: SystemTime) -> St
         .map(|details| &details.backoff_list[..])
         .filter(|delays| !delays.is_empty());
     let compressed = details.and_then(|details| details.compressed_bytes);
-    let recorded = details.map(|details| &details.timeline[..]).unwrap_or_default();
+    let recorded = details.map_or_default(|details| &details.timeline[..]);
     let count = |field: fn(&JobDetails) -> u32| {
         let count = details.map(field).filter(|count| *count > 0)?;
         Some(human::count(count.into()))

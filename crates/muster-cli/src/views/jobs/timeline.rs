@@ -28,8 +28,7 @@ pub(crate) fn lines(job: &JobInfo) -> Vec<String> {
         (None, Some(parent)) => format!(", because {parent} did not succeed"),
         (None, None) => job
             .replay_of()
-            .map(|original| format!(", as a replay of {original}"))
-            .unwrap_or_default(),
+            .map_or_default(|original| format!(", as a replay of {original}")),
     };
     add_entry(job.enqueued_at, format!("accepted{origin}"));
     let mut since = job.enqueued_at;

@@ -196,8 +196,7 @@ impl Context {
         let (takeover, timer) = waits.timeline(|timeline| {
             let (ordered, state) = timeline
                 .get(&id)
-                .map(|record| (record.ordered, record.state()))
-                .unwrap_or_default();
+                .map_or_default(|record| (record.ordered, record.state()));
             let takeover = timeline.takeovers.for_wait(&id, timeout, ordered);
             let timer = takeover.and_then(|index| timeline.takeovers.get(index).timer.clone());
             let is_needed = |timer: &v1::StepId| state != v1::StepState::Succeeded || timeline.get(timer).is_some();

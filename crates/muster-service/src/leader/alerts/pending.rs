@@ -59,7 +59,7 @@ impl PendingAlerts {
             return;
         }
         let key = (row.tenant, row.rule.name.clone());
-        let earlier = self.rules.remove(&key).map(|pending| pending.since).unwrap_or_default();
+        let earlier = self.rules.remove(&key).map_or_default(|pending| pending.since);
         let since: BTreeMap<Name, Timestamp> = problems
             .keys()
             .filter(|subject| !row.is_firing(subject))

@@ -211,7 +211,7 @@ fn record_to_proto(record: &AuditRecord, time: TimeOfDay) -> v1::AuditRecord {
         request_id: call.request.to_string(),
         log_index: record.index,
         hash: hex(&record.hash),
-        previous_hash: record.previous.as_ref().map(hex).unwrap_or_default(),
+        previous_hash: record.previous.as_ref().map_or_default(hex),
     }
 }
 

@@ -206,8 +206,7 @@ fn redrive_to_proto(row: &RedriveRow, time: TimeOfDay) -> v1::Redrive {
             .what
             .tenants
             .as_ref()
-            .map(|_| row.what.tenant.to_string())
-            .unwrap_or_default(),
+            .map_or_default(|_| row.what.tenant.to_string()),
         remaining_tenants: Vec::new(),
         remaining_tenant_count: row.remaining.len() as u64,
         warnings: warnings_to_proto(&row.warnings),

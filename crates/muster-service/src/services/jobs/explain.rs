@@ -217,7 +217,7 @@ fn ordering(wait: &OrderWait) -> v1::OrderingWait {
         });
     v1::OrderingWait {
         ordering_key: wait.key.to_string(),
-        held_by: wait.held_by.map(|job| job.to_string()).unwrap_or_default(),
+        held_by: wait.held_by.map_or_default(|job| job.to_string()),
         first,
         first_state: state,
         before: wait.before,

@@ -167,8 +167,8 @@ fn settings_to_proto(row: &PatternRow, time: TimeOfDay) -> v1::PatternSettings {
             tenants: row.tenants.to_string(),
         }),
         paused_at: pause.and_then(|pause| time.of(pause.at)),
-        paused_by: pause.map(|pause| pause.by.to_string()).unwrap_or_default(),
-        note: pause.map(|pause| pause.note.to_string()).unwrap_or_default(),
+        paused_by: pause.map_or_default(|pause| pause.by.to_string()),
+        note: pause.map_or_default(|pause| pause.note.to_string()),
         defaults: options::defaults(&row.defaults),
     }
 }

@@ -185,7 +185,7 @@ fn cancellation(claims: &Claims, tenant: Name, from: Option<IpAddr>) -> Command 
         action: action.into(),
         key: 0,
         caller: "watch token".into(),
-        from: from.map(|from| from.to_string().into()).unwrap_or_default(),
+        from: from.map_or_default(|from| from.to_string().into()),
         tenant: owner,
         object: id.to_string().into(),
         detail: "{}".into(),

@@ -160,7 +160,7 @@ impl Api {
         let obstacle = self.plan_retry(&row, &members, is_stalled).err();
         Ok(v1::GetWorkflowResponse {
             workflow: Some(shown),
-            retry_obstacle: obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),
+            retry_obstacle: obstacle.map_or_default(|obstacle| obstacle.to_string()),
         })
     }
 

@@ -139,9 +139,7 @@ impl Api {
         self.fill_legacy_redrives(&rows, &mut jobs, caller.deadline).await?;
         Ok(v1::ListJobsResponse {
             jobs,
-            next_page_token: next
-                .map(|page_token| token::text(query, &page_token))
-                .unwrap_or_default(),
+            next_page_token: next.map_or_default(|page_token| token::text(query, &page_token)),
             freshness: read.freshness(),
             data_included,
         })

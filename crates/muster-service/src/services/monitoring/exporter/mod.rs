@@ -99,7 +99,7 @@ impl Exporter {
             let snapshot =
                 snapshot.inspect_err(|error| tracing::warn!(%error, "could not compute the cluster's metrics"));
             // A failure is cached too, so that waiting scrapes do not each repeat the work.
-            let text = snapshot.map(|snapshot| snapshot.render()).unwrap_or_default();
+            let text = snapshot.map_or_default(|snapshot| snapshot.render());
             leadership.cached = Some((Instant::now(), text));
         }
         leadership.cached.as_ref().map(|(_, text)| text.clone())
