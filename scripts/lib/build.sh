@@ -108,18 +108,18 @@ release_binary() {
   echo "$binary"
 }
 
-# release_sdks COMMIT: prints the directory of that release's SDKs, which it builds on first use. They use the dependencies that
-# `scripts/sdk-typescript build` installs.
+# release_sdks COMMIT: prints the directory of that release's SDKs, which it builds on first use. The TypeScript SDK uses the
+# compiler and libraries of its own lock file.
 release_sdks() {
-  local sdks=$CACHE/release-$1/sdks
+  local sdks=$CACHE/release-$1/locked-sdks
   if [ ! -e "$sdks/complete" ]; then
     git -C "$ROOT" cat-file -e "$1" 2>/dev/null || die "commit $1 is not in this clone; run git fetch --unshallow"
     mkdir -p "$sdks"
     git -C "$ROOT" archive "$1:sdks" python/src typescript | tar -x -C "$sdks" || return
+    in_directory "$sdks/typescript" with_deadline npm ci --ignore-scripts --no-audit --no-fund --loglevel error >&2 || return
+    in_directory "$sdks/typescript" node_modules/.bin/tsc >&2 || return
+    touch "$sdks/complete"
   fi
-  ln -sfn "$ROOT/sdks/typescript/node_modules" "$sdks/typescript/node_modules"
-  [ -e "$sdks/complete" ] || in_directory "$sdks/typescript" node_modules/.bin/tsc >&2 || return
-  touch "$sdks/complete"
   echo "$sdks"
 }
 
