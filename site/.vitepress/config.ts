@@ -1,8 +1,8 @@
 import { slug } from "github-slugger";
 import { defineConfig } from "vitepress";
-import { extendMarkdown } from "../src/markdown";
-import { PROTOS } from "../src/paths";
-import { sidebar } from "../src/sidebar";
+import { extendMarkdown } from "../src/markdown.ts";
+import { PROTOS } from "../src/paths.ts";
+import { sidebar } from "../src/sidebar.ts";
 
 export default defineConfig({
   title: "Muster",

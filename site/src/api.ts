@@ -3,7 +3,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import protobuf from "protobufjs";
-import { PROTOS, ROOT } from "./paths";
+import { PROTOS, ROOT } from "./paths.ts";
 
 const JSON_TYPES: Record<string, string> = {
   bool: "boolean",

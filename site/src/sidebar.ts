@@ -3,8 +3,8 @@
 import { readFileSync } from "node:fs";
 import { join, posix } from "node:path";
 import type { DefaultTheme } from "vitepress";
-import { protoFiles, titleOf } from "./api";
-import { pageOf, PROTOS, ROOT } from "./paths";
+import { protoFiles, titleOf } from "./api.ts";
+import { pageOf, PROTOS, ROOT } from "./paths.ts";
 
 function item(text: string, target: string): DefaultTheme.SidebarItem {
   const [path = "", anchor] = target.split("#");

@@ -3,8 +3,8 @@
 import { execFileSync } from "node:child_process";
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, posix } from "node:path";
-import { apiPages } from "./api";
-import { isDirectory, isImage, pageOf, ROOT } from "./paths";
+import { apiPages } from "./api.ts";
+import { isDirectory, isImage, pageOf, ROOT } from "./paths.ts";
 
 const PAGES = join(ROOT, "site/pages");
 const NOT_SEARCHED = "---\nsearch: false\n---\n";
