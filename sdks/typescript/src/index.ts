@@ -1,3 +1,6 @@
+// TypeScript 6 and later load the types of Node.js only on request.
+/// <reference types="node" preserve="true" />
+
 export type { BatchHandle, BatchInfo, BatchOptions } from "./client/batches.js";
 export { BulkEnqueueError, type BulkOptions } from "./client/enqueue.js";
 export type { EventRule, Events, PublishedEvent, PublishOptions } from "./client/events.js";

@@ -55,7 +55,7 @@ test("Jest exits after a test has timed out", async (t) => {
   assert.match(child.output, /Exceeded timeout/);
 });
 
-test("Node.js loads one copy of the package for import and require", { skip: !process.features.require_module }, () => {
+test("Node.js loads one copy of the package for import and require", () => {
   assert.equal(createRequire(import.meta.url)("muster-jobs").Muster, Muster);
 });
 

@@ -1,14 +1,7 @@
-// JSON integers that a `number` would change are represented as `bigint`. Node.js 20 gives neither a reviver nor a
-// replacer access to the digits, so they pass through JSON.parse and JSON.stringify as marked strings.
+// JSON integers that a `number` would change are represented as `bigint`.
 
-import { randomUUID } from "node:crypto";
-
-let randomMark: string | undefined;
-/** Generated on first use, because workerd provides no random numbers while modules load. */
-const mark = (): string => (randomMark ??= `bigint:${randomUUID()}:`);
 /** Every integer of up to 15 digits fits in a `number`. */
-const LONG_NUMBER = /(?:^|[\s,:[])-?\d{16}/;
-const ESCAPE_QUOTE_OR_NUMBER = /\\.|"|-?\d[\d.e+-]*/gi;
+const LONG_NUMBER = /(?:^|[\s,:[])(-?\d{16,})/g;
 
 /** Whether the text is an integer that a `number` would print with other digits. */
 export function needsBigint(text: string): boolean {
@@ -17,17 +10,9 @@ export function needsBigint(text: string): boolean {
 
 /** Like `JSON.parse`, but it rounds no integer. */
 export function parseJson(text: string): unknown {
-  const value: unknown = JSON.parse(text);
-  if (!LONG_NUMBER.test(text)) return value;
-  let inString = false;
-  const marked = text.replace(ESCAPE_QUOTE_OR_NUMBER, (token) => {
-    if (token === '"') inString = !inString;
-    return !inString && needsBigint(token) ? `"${mark()}${token}"` : token;
-  });
-  if (marked.length === text.length) return value;
-  return JSON.parse(marked, (_, item: unknown) =>
-    typeof item === "string" && item.startsWith(mark()) ? BigInt(item.slice(mark().length)) : item,
-  );
+  // A reviver makes parsing several times slower.
+  if (!text.matchAll(LONG_NUMBER).some(([, digits = ""]) => needsBigint(digits))) return JSON.parse(text);
+  return JSON.parse(text, (_, item: unknown, { source = "" }) => (needsBigint(source) ? BigInt(source) : item));
 }
 
 /** Replaces each `bigint` in a result of `parseJson` with the nearest `number`, in place. */
@@ -41,13 +26,4 @@ export function roundBigints(value: unknown): unknown {
     }
   }
   return root.value;
-}
-
-export function markBigint(value: bigint): string {
-  return mark() + value;
-}
-
-/** Replaces the strings from `markBigint` in a JSON text with integers. */
-export function unmarkBigints(text: string): string {
-  return text.replace(new RegExp(`"${mark()}(-?\\d+)"`, "g"), "$1");
 }

@@ -1,6 +1,6 @@
 import type { StandardSchemaV1 } from "@standard-schema/spec";
 import { InvalidArgumentError, messageOf } from "./errors.js";
-import { markBigint, needsBigint, parseJson, unmarkBigints } from "./integers.js";
+import { needsBigint, parseJson } from "./integers.js";
 import { NO_BYTES, utf8 } from "./text.js";
 
 const decoder = new TextDecoder("utf-8", { fatal: true });
@@ -29,12 +29,8 @@ function unsupported(value: unknown): string | undefined {
 export function encodeJson(field: string, value: unknown): Uint8Array {
   if (value === undefined) return NO_BYTES;
   try {
-    let hasBigints = false;
     const text = JSON.stringify(value, function (this: Record<string, unknown>, key, item: unknown) {
-      if (typeof item === "bigint" && needsBigint(String(item))) {
-        hasBigints = true;
-        return markBigint(item);
-      }
+      if (typeof item === "bigint" && needsBigint(String(item))) return JSON.rawJSON(String(item));
       const original = this[key];
       // Both have a toJSON method that hides the problem.
       const lossy =
@@ -47,7 +43,7 @@ export function encodeJson(field: string, value: unknown): Uint8Array {
       if (problem) throw new TypeError(`${key ? `property "${key}"` : "the value"} is ${problem}`);
       return item;
     });
-    return utf8(hasBigints ? unmarkBigints(text) : text);
+    return utf8(text);
   } catch (error) {
     throw new InvalidArgumentError(field, `cannot be serialised as JSON: ${messageOf(error)}`);
   }

@@ -1,4 +1,5 @@
-// Zstandard. Node.js 20 has none, so a WebAssembly build compresses and a JavaScript library decompresses.
+// Zstandard. A WebAssembly build compresses and a JavaScript library decompresses. The decoder of node:zlib is not used,
+// because in Node.js 26.2 it ignores every frame after the first and accepts truncated data.
 
 import { Decompress } from "fzstd";
 import { InvalidArgumentError, messageOf } from "./errors.js";
@@ -15,7 +16,7 @@ const LEVEL = 3;
 
 let library: Promise<typeof import("@bokuweb/zstd-wasm")> | undefined;
 
-/** Node.js versions with native support also use this library, so that a repeated enqueue has the same bytes everywhere. */
+/** A retried enqueue must have the same bytes, and the output of node:zlib differs between runtimes. */
 export async function compress(data: Uint8Array): Promise<Uint8Array> {
   library ??= import("@bokuweb/zstd-wasm").then(async (zstd) => {
     await zstd.init();

@@ -80,9 +80,10 @@ interface Sender {
 async function createSender(settings: Settings): Promise<Sender> {
   if (!settings.tls) return { fetch: (url, init) => fetch(url, init), close: async () => {} };
   const undici = await import("undici");
+  // With HTTP/2, a retry after a timeout would share the connection that has stopped responding.
   const dispatcher = new undici.Agent({
     connect: (options, callback) =>
-      undici.buildConnector({ secureContext: secureContext(settings) })(options, callback),
+      undici.buildConnector({ allowH2: false, secureContext: secureContext(settings) })(options, callback),
   });
   const send = undici.fetch as unknown as (url: unknown, init: object) => Promise<Response>;
   return { fetch: (url, init) => send(url, { ...init, dispatcher }), close: () => dispatcher.destroy() };

@@ -1,5 +1,8 @@
 // Unit tests of handlers and producers without a server, and integration tests with one.
 
+// TypeScript 6 and later load the types of Node.js only on request.
+/// <reference types="node" preserve="true" />
+
 import { AssertionError } from "node:assert";
 import { inspect, isDeepStrictEqual } from "node:util";
 import { checkDefinition, type EnqueueOptions, type JobDefinition } from "../client/job.js";

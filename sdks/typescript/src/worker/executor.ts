@@ -6,7 +6,7 @@ import { setImmediate } from "node:timers";
 import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker as Thread } from "node:worker_threads";
 import { pack, unpack } from "../core/clone.js";
 import commonjs from "../core/commonjs.cjs";
-import { MusterError, NotDoneError } from "../core/errors.js";
+import { messageOf, MusterError, NotDoneError } from "../core/errors.js";
 import { SECOND } from "../core/time.js";
 import type { Attempt } from "./attempt.js";
 import { describeExit, observeExit, type Uncaught } from "./exit.js";
@@ -81,7 +81,7 @@ export class Executor<State> implements Host {
       await thread.terminate();
     });
     thread.on("error", (cause) =>
-      this.#finish(new MusterError(`The worker's stream thread failed: ${cause.message}`, { cause })),
+      this.#finish(new MusterError(`The worker's stream thread failed: ${messageOf(cause)}`, { cause })),
     );
     // An exit does not wait for a thread that has not started.
     port1.once("message", () => (this.#stopObserving = observeExit(this.#onExit)));

@@ -18,8 +18,6 @@ export interface Execution {
 }
 
 const currentExecution = new AsyncLocalStorage<Execution>();
-/** The number of step functions that are running in any job. */
-let runningInProcess = 0;
 
 function ignore(): void {}
 
@@ -47,13 +45,10 @@ export class Functions {
 
   async run(execution: Execution, run: () => unknown): Promise<unknown> {
     this.#running.add(execution);
-    runningInProcess++;
     try {
       return await currentExecution.run(execution, () => this.#start(run));
     } finally {
       this.#running.delete(execution);
-      // On Node.js 20 and 22, an enabled storage slows down every promise in the process, including those of other jobs.
-      if (--runningInProcess === 0) currentExecution.disable();
     }
   }
 
