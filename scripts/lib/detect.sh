@@ -71,7 +71,7 @@ find_python() {
 
 has_python() { find_python 11; }
 has_python3_12() { find_python 12; }
-has_node() { command -v npm && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; }
+has_node() { command -v npm && node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)'; }
 
 # The tests need all programs in one directory, but the PATH may have links to only some of them.
 has_postgres() {
