@@ -46,8 +46,9 @@ fn find_binary(name: &str) -> Result<PathBuf, String> {
         return Ok(Path::new(&folder).join(name));
     }
     let test = std::env::current_exe().expect("a test knows its own path");
-    // This package's binaries are in the same directory as `muster`, and test executables are one level below it.
-    let mut beside = test.ancestors().skip(1).take(2).map(|dir| dir.join(name));
+    // This package's binaries are in the same directory as `muster`. Test executables are below it, in
+    // build/PACKAGE/HASH/out.
+    let mut beside = test.ancestors().skip(1).take(5).map(|dir| dir.join(name));
     beside
         .find(|path| path.is_file())
         .ok_or_else(|| format!("the {name} binary is not beside {}", test.display()))
