@@ -79,6 +79,13 @@ fn body(packed: &[u8]) -> Result<Cow<'_, [u8]>> {
     }
 }
 
+/// Returns an encoded batch without compression. The compressed bytes depend on the version of the LZ4 library.
+#[cfg(test)]
+pub(crate) fn uncompressed_batch(bytes: &[u8]) -> Result<Vec<u8>> {
+    let (_, rest) = strip_version(WHAT, bytes)?;
+    Ok([&[bytes[0], PLAIN], &*body(rest)?].concat())
+}
+
 fn unpack(packed: &[u8]) -> Result<Vec<u8>> {
     let (size, block) = packed
         .split_first_chunk::<4>()

@@ -17,6 +17,8 @@ mod value;
 mod tests;
 
 pub(crate) use audit::{decode_audit, encode_audit};
+#[cfg(test)]
+pub(crate) use batch::uncompressed_batch;
 pub use batch::{BATCH_BYTES_MAX, batch_stamp, decode_batch, encode_batch};
 pub(crate) use job::{
     decode_group, decode_known, decode_posting, decode_removal, encode_group, encode_known, encode_posting,
