@@ -290,10 +290,7 @@ impl Budget {
     fn take(&self, count: u64) -> bool {
         let take = |left: u64| left.checked_sub(count);
         self.until.is_none_or(|until| Instant::now() < until)
-            && self
-                .left
-                .try_update(Ordering::Relaxed, Ordering::Relaxed, take)
-                .is_ok()
+            && self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
     }
 }
 

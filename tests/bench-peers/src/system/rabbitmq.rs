@@ -54,7 +54,7 @@ impl RabbitMq {
         mapper.args(["-port", &epmd.to_string(), "-address", "127.0.0.1"]);
         servers.start("epmd", &mut mapper)?;
         servers.until_listening(*epmd).await?;
-        for (id, pair) in (1..).zip(ports.chunks_exact(2)) {
+        for (id, pair) in (1..).zip(ports.as_chunks::<2>().0) {
             let mut node = node(&home, args, &servers, id, pair, *epmd)?;
             servers.start(&format!("node-{id}"), &mut node)?;
             // Nodes that start simultaneously take much longer to find each other. A starting node also checks that
