@@ -334,7 +334,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
 
     fn visit_item_impl(&mut self, block: &'ast syn::ItemImpl) {
         let name = |path: &syn::Path| path.segments.last().map(|last| last.ident.to_string());
-        let of_trait = block.trait_.as_ref().and_then(|(_, path, _)| name(path));
+        let of_trait = block.trait_.as_ref().and_then(|(path, _)| name(path));
         if is_excluded(&block.attrs) || of_trait.is_some_and(|name| FORMATTING_TRAITS.contains(&name.as_str())) {
             return;
         }
@@ -400,7 +400,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_arm(&mut self, arm: &'ast syn::Arm) {
-        if let Some((_, guard)) = &arm.guard
+        if let syn::Pat::Guard(syn::PatGuard { guard, .. }) = &arm.pat
             && !has_let(guard)
         {
             let whole = range(&**guard);
