@@ -271,6 +271,18 @@ mod tests {
         assert!(parse("0 9 1-7 * +FRI-MON").unwrap().pattern.matches_dom_and_dow());
     }
 
+    /// Patterns are stored as text, so every release must accept the same ones. Later versions of `croner` differ in
+    /// these.
+    #[test]
+    fn accepted_patterns_match_the_previous_release() {
+        for pattern in ["0 0 * * 5#2L", "0 0 * * 5LL"] {
+            assert!(parse(pattern).is_ok(), "{pattern}");
+        }
+        for pattern in ["0 0 * * 5-6L", "0 0 * * MON-FRIL"] {
+            assert!(parse(pattern).is_err(), "{pattern}");
+        }
+    }
+
     #[test]
     fn errors_name_the_field_or_the_alternative() {
         for (pattern, expected) in [
