@@ -20,7 +20,7 @@ pub(super) fn headers(job: &JobContext) -> HeaderMap {
     let mut headers = HeaderMap::new();
     let mut add = |name: &str, value: &str| {
         // Omit names and values that are not valid in a header. The body is complete regardless.
-        if let (Ok(name), Ok(value)) = (name.parse::<HeaderName>(), HeaderValue::from_str(value)) {
+        if let (Ok(name), Ok(value)) = (name.parse::<HeaderName>(), HeaderValue::from_bytes(value.as_bytes())) {
             headers.insert(name, value);
         }
     };

@@ -195,7 +195,7 @@ async fn request_is_signed_and_response_is_the_result() {
     job.payload.content_type = "application/json".into();
     job.metadata = vec![
         ("traceparent".into(), "00-1-2-01".into()),
-        ("color".into(), "blue".into()),
+        ("color".into(), "grün".into()),
         ("order id".into(), "17".into()),
     ];
     let id = job.id;
@@ -210,10 +210,10 @@ async fn request_is_signed_and_response_is_the_result() {
         ("muster-kind", "call".to_owned()),
         ("muster-queue", "q".to_owned()),
         ("muster-tenant", "default".to_owned()),
-        ("muster-metadata-color", "blue".to_owned()),
+        ("muster-metadata-color", "grün".to_owned()),
         (
             "muster-metadata",
-            r#"{"color":"blue","order id":"17","traceparent":"00-1-2-01"}"#.to_owned(),
+            r#"{"color":"gr\u00fcn","order id":"17","traceparent":"00-1-2-01"}"#.to_owned(),
         ),
         ("traceparent", "00-1-2-01".to_owned()),
         ("content-type", "application/json".to_owned()),

@@ -93,7 +93,19 @@ pub(super) fn parse_url(source: &str, text: &str) -> Result<Url, String> {
 
 /// Parses a header, and marks its value as sensitive.
 pub(super) fn parse_header(name: &str, value: &str) -> Option<(HeaderName, HeaderValue)> {
-    let mut value = HeaderValue::from_str(value).ok()?;
+    let mut value = HeaderValue::from_bytes(value.as_bytes()).ok()?;
     value.set_sensitive(true);
     Some((name.parse().ok()?, value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn header_value_may_contain_non_ascii_text_but_no_control_characters() {
+        let (_, value) = parse_header("x-team", "Zürich").unwrap();
+        assert_eq!(value.as_bytes(), "Zürich".as_bytes());
+        assert!(parse_header("x-team", "a\nb").is_none());
+    }
 }
