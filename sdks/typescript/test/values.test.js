@@ -100,6 +100,12 @@ describe("values", { concurrency: 4 }, () => {
     assert.equal((await send(typed)).error.class, "InvalidPayload");
   });
 
+  test("a string may contain millions of digits", async () => {
+    const text = ` ${"1".repeat(7_000_000)}`;
+    const length = await testJob(defineJob("digits"), (input) => input.length, text);
+    assert.equal(length.result, text.length);
+  });
+
   test("an empty result, such as Python's None, is null if the schema accepts only null", async (t) => {
     const job = defineJob("empty");
     void run(

@@ -1,11 +1,11 @@
 // JSON integers that a `number` would change are represented as `bigint`.
 
-/** Every integer of up to 15 digits fits in a `number`. */
-const LONG_NUMBER = /(?:^|[\s,:[])(-?\d{16,})/g;
+/** Every integer of up to 15 digits fits in a `number`. `\d{16,}` would overflow the stack on millions of digits. */
+const LONG_NUMBER = /(?:^|[\s,:[])(-?\d{16}\d*)/g;
 
 /** Whether the text is an integer that a `number` would print with other digits. */
 export function needsBigint(text: string): boolean {
-  return /^-?\d{16,}$/.test(text) && String(Number(text)) !== text;
+  return /^-?\d{16}\d*$/.test(text) && String(Number(text)) !== text;
 }
 
 /** Like `JSON.parse`, but it rounds no integer. */
