@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { getCACertificates, setDefaultCACertificates } from "node:tls";
 import { defineJob, Keyring, Muster, Permanent } from "muster-jobs";
 import { Cluster, QUIET, run, until, WAIT } from "./support.js";
 
@@ -88,6 +90,25 @@ test("TLS, client certificates and API keys", async (t) => {
 
   chmodSync(keyFile, 0o644);
   assert.throws(() => new Muster({ ...options, keyFile }), /chmod o-rwx/);
+});
+
+test("calls use HTTP/1.1, so that a retry does not share a connection that has stopped responding", async (t) => {
+  const cluster = await Cluster.start({ secure: true, clientCertificates: false });
+  t.after(() => cluster.stop());
+  const [ca, trusted] = [readFileSync(join(cluster.directory, "tls", "ca.pem")), getCACertificates()];
+  setDefaultCACertificates([ca]);
+  t.after(() => setDefaultCACertificates(trusted));
+  const protocols = new Set();
+  const record = ({ socket }) => socket.encrypted && protocols.add(socket.alpnProtocol);
+  subscribe("undici:client:connected", record);
+  t.after(() => unsubscribe("undici:client:connected", record));
+  for (const tls of [{ ca }, undefined]) {
+    protocols.clear();
+    const muster = new Muster({ address: cluster.address, timeout: "90s", tls, key: "mst_wrong" });
+    await assert.rejects(muster.enqueue(echo, 1), { code: "unauthenticated" });
+    await muster.close();
+    assert.deepEqual([...protocols], ["http/1.1"], tls ? "with TLS options" : "without TLS options");
+  }
 });
 
 test("encrypted jobs are opaque to the cluster and readable by the command line", async (t) => {

@@ -78,7 +78,7 @@ export class Cluster {
   nodes = [];
 
   /** `secure` turns on TLS and API keys. `extra` is appended to the configuration. `wait` waits for a leader, without a key. */
-  static async start({ size = 1, secure = false, extra = "", wait = !secure } = {}) {
+  static async start({ size = 1, secure = false, clientCertificates = true, extra = "", wait = !secure } = {}) {
     const cluster = new Cluster();
     let config = 'cluster = "sdk"\n';
     if (secure) await cluster.cli("tls", "init");
@@ -92,7 +92,9 @@ export class Cluster {
     }
     writeFileSync(
       cluster.config,
-      config + extra + (secure ? "[tls]\nclient_certificates = true\n[identity]\nrequired = true\n" : ""),
+      config +
+        extra +
+        (secure ? `[tls]\nclient_certificates = ${clientCertificates}\n[identity]\nrequired = true\n` : ""),
     );
     for (let index = 0; index < size; index++) cluster.startNode(index);
     if (wait) await cluster.leader();

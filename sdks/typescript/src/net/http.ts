@@ -72,15 +72,28 @@ function failureOf(address: string, status: number, text: string): Failure {
 }
 
 interface Sender {
-  fetch: typeof fetch;
+  fetch(url: string, init: RequestInit): Promise<Response>;
   close(): Promise<void>;
 }
 
-/** The global `fetch` has no TLS options, so a client that needs them loads the library behind it. */
+/**
+ * Calls the global `fetch` with the application's dispatcher, but without the HTTP/2 that Node.js negotiates over TLS.
+ * With HTTP/2, a retry after a timeout would share the connection that has stopped responding.
+ */
+async function fetchWithHttp1(url: string, init: RequestInit): Promise<Response> {
+  if (!url.startsWith("https:") || !process.versions.undici) return fetch(url, init);
+  const { getGlobalDispatcher } = await import("undici");
+  const http1 = { allowH2: false };
+  const dispatcher: unknown = getGlobalDispatcher().compose(
+    (dispatch) => (options, handler) => dispatch({ ...options, ...http1 }, handler),
+  );
+  return fetch(url, { ...init, dispatcher } as RequestInit);
+}
+
+/** The global `fetch` has no TLS options, so a client that needs them uses the library behind it. */
 async function createSender(settings: Settings): Promise<Sender> {
-  if (!settings.tls) return { fetch: (url, init) => fetch(url, init), close: async () => {} };
+  if (!settings.tls) return { fetch: fetchWithHttp1, close: async () => {} };
   const undici = await import("undici");
-  // With HTTP/2, a retry after a timeout would share the connection that has stopped responding.
   const dispatcher = new undici.Agent({
     connect: (options, callback) =>
       undici.buildConnector({ allowH2: false, secureContext: secureContext(settings) })(options, callback),
