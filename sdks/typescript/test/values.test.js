@@ -5,6 +5,7 @@ import { after, before, describe, test } from "node:test";
 import { defineJob, InvalidArgumentError, Muster } from "muster-jobs";
 import { testJob } from "muster-jobs/testing";
 import { z } from "zod";
+import { parseJson } from "../dist/core/integers.js";
 import { Cluster, QUIET, run, WAIT } from "./support.js";
 
 const SEED = Number(process.env.SEED ?? 1);
@@ -104,6 +105,13 @@ describe("values", { concurrency: 4 }, () => {
     const text = ` ${"1".repeat(7_000_000)}`;
     const length = await testJob(defineJob("digits"), (input) => input.length, text);
     assert.equal(length.result, text.length);
+  });
+
+  test("digits in a string do not limit the depth of a value", () => {
+    const depth = 50_000;
+    let value = parseJson(`${"[".repeat(depth)}"\\" 9007199254740993"${"]".repeat(depth)}`);
+    for (let level = 0; level < depth; level++) [value] = value;
+    assert.equal(value, '" 9007199254740993');
   });
 
   test("an empty result, such as Python's None, is null if the schema accepts only null", async (t) => {
