@@ -208,12 +208,16 @@ impl Injector {
         None
     }
 
-    /// Removes a node from the harness: its address, its proxies and its process entry.
+    /// Removes a node from the harness: its address, its proxies and its process entry. This is idempotent, because
+    /// several tasks can notice the same exit.
     pub(in crate::chaos) fn retire(&self, id: u64) {
         self.world.addresses.remove(id);
         self.observer.unwatch(id);
         self.net.close(id);
-        self.cluster().forget(id);
+        let mut cluster = self.cluster();
+        if cluster.has(id) {
+            cluster.forget(id);
+        }
         let mut exceptions = self.exceptions();
         exceptions.down.remove(&id);
         exceptions.leaving.remove(&id);
