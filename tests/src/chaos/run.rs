@@ -176,6 +176,10 @@ impl Running {
         let ids = injector.net.ids();
         end::scan(&world, &injector.observer, &injector.staying()).await;
         progress.abort();
+        if progress.await.is_err_and(|error| error.is_panic()) {
+            let message = "the task that monitors exits and memory use panicked";
+            world.complaints.add(message.to_owned());
+        }
         injector.check_exits();
         // The history ends here, because the checkers compare it with the final scan.
         injector.observer.end();
