@@ -12,6 +12,7 @@ mod load;
 pub(crate) mod net;
 mod observer;
 mod options;
+mod panics;
 mod report;
 mod residency;
 mod run;

@@ -22,6 +22,7 @@ use crate::chaos::load;
 use crate::chaos::net::Net;
 use crate::chaos::observer::Observer;
 use crate::chaos::options::Options;
+use crate::chaos::panics;
 use crate::chaos::report::{FaultCount, Report};
 use crate::chaos::residency::{self, ColdActivity};
 use crate::chaos::sqs;
@@ -79,6 +80,7 @@ pub(super) struct Running {
 
 impl Running {
     pub(super) async fn begin(options: &Options) -> Self {
+        panics::start_recording();
         let dir = RunDirectory::new(options);
         let history = dir.path.join("history.jsonl");
         let (world, injector, applied) = start(options, &dir.path, &history).await;
@@ -148,19 +150,14 @@ impl Running {
         world.over.send_replace(true);
         // Some clients retry until they succeed, which never happens if the cluster does not recover.
         for mut client in clients {
-            match tokio::time::timeout_at((healed + CLIENTS_TIMEOUT).into(), &mut client).await {
-                Ok(Ok(())) => {}
-                Ok(Err(_)) => world.complaints.add("a client ended in a panic".into()),
-                Err(_) => {
-                    client.abort();
-                    let message = format!("a client is still running {CLIENTS_TIMEOUT:?} after the last fault");
-                    world.complaints.add(message);
-                }
+            let deadline = healed + CLIENTS_TIMEOUT;
+            if tokio::time::timeout_at(deadline.into(), &mut client).await.is_err() {
+                client.abort();
+                let message = format!("a client is still running {CLIENTS_TIMEOUT:?} after the last fault");
+                world.complaints.add(message);
             }
         }
-        if stabilizing.await.is_err() {
-            world.complaints.add("the wait for rest ended in a panic".into());
-        }
+        let _ = stabilizing.await;
         let gap = world.calls.gap();
         // A failpoint campaign ends many clusters, and would spend too long on their drills.
         let has_drill = !options.failpoints;
@@ -176,10 +173,7 @@ impl Running {
         let ids = injector.net.ids();
         end::scan(&world, &injector.observer, &injector.staying()).await;
         progress.abort();
-        if progress.await.is_err_and(|error| error.is_panic()) {
-            let message = "the task that monitors exits and memory use panicked";
-            world.complaints.add(message.to_owned());
-        }
+        let _ = progress.await;
         injector.check_exits();
         // The history ends here, because the checkers compare it with the final scan.
         injector.observer.end();
@@ -218,6 +212,9 @@ impl Running {
         let cold = *cold.borrow();
         if time >= COLD_JOBS_EXPECTED && !cold.has_evictions_and_loads() {
             world.complaints.add("no job was evicted and loaded again".into());
+        }
+        for panic in panics::take() {
+            world.complaints.add(panic);
         }
         let counts = injector
             .log

@@ -98,12 +98,8 @@ impl Injector {
             let (injector, busy) = (Arc::clone(self), Arc::clone(&busy));
             let rng = self.world.rng("fault", number);
             running.spawn(async move {
-                let complaints = injector.world.complaints.clone();
                 // Inject in a separate task, so that the category is released even after a panic.
-                let injected = tokio::spawn(async move { injector.inject(fault, rng).await });
-                if injected.await.is_err() {
-                    complaints.add(format!("the fault {fault} ended in a panic"));
-                }
+                let _ = tokio::spawn(async move { injector.inject(fault, rng).await }).await;
                 busy.lock()
                     .unwrap_or_else(PoisonError::into_inner)
                     .remove(&fault.sort());
