@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use muster_client::{AttemptEnd, Enqueue, JobState, OrderingPolicy, RawJob};
 use muster_tests::{Cluster, call_json, eventually};
+use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -255,6 +256,7 @@ async fn example_workers_in_manual_run_jobs() {
         let worker = Command::new(language)
             .arg(file.path())
             .stdin(Stdio::null())
+            .process_group(0)
             .kill_on_drop(true)
             .spawn();
         let Ok(mut worker) = worker else {
@@ -281,6 +283,9 @@ async fn example_workers_in_manual_run_jobs() {
             worker.try_wait().unwrap().is_none(),
             "the {language} worker is still running"
         );
+        // The Bash worker's `sleep` and `curl` would outlive the test.
+        let group = Pid::from_raw(worker.id().unwrap().cast_signed()).unwrap();
+        kill_process_group(group, Signal::KILL).unwrap();
     }
 }
 
