@@ -15,6 +15,29 @@ const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_secs(40);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn schedule_page_explains_why_runs_are_waiting() {
+    let cluster = Cluster::start().await;
+    let run = async |line: &str| cluster.muster(line).await.assert_success().stdout;
+    let waiting = async |schedule: &str| {
+        run(&format!(
+            "schedule create {schedule} --every 1s --overlap buffer-one tick"
+        ))
+        .await;
+        eventually("a run waits", LONG, || async {
+            let page = run(&format!("schedule get {schedule}")).await;
+            page.lines().find(|line| line.starts_with("waiting")).map(str::to_owned)
+        })
+        .await
+    };
+    // No worker is connected, so the first schedule's job never finishes, and fills the quota.
+    run("tenant set default --jobs-max 1").await;
+    let overlapping = waiting("first").await;
+    assert!(overlapping.ends_with(" 1"), "{overlapping}");
+    let not_admitted = waiting("second").await;
+    assert!(not_admitted.contains("quota"), "{not_admitted}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_tick_runs_once_when_leader_is_killed_at_tick_time() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client().await;

@@ -81,14 +81,22 @@ pub(crate) fn page(schedule: &ScheduleInfo, now: SystemTime) -> String {
             .map(|run| format!("{}, job {}", outcome(run, now), run.job_id)),
     );
     line("unfinished", Some(schedule.live.join(", ")));
-    line(
-        "waiting",
-        (schedule.waiting > 0).then(|| human::count(schedule.waiting.into())),
-    );
+    line("waiting", (schedule.waiting > 0).then(|| describe_waiting(schedule)));
     for tick in &schedule.ticks {
         line("tick", Some(describe_tick(tick)));
     }
     page.trim_end().to_owned()
+}
+
+/// Describes the runs that are due but have not been enqueued. Unless they wait for an unfinished run, they wait for
+/// admission.
+fn describe_waiting(schedule: &ScheduleInfo) -> String {
+    let count = human::count(schedule.waiting.into());
+    if schedule.live.is_empty() {
+        format!("{count} (the tenant's quota or the cluster is full, or the tenant is suspended)")
+    } else {
+        count
+    }
 }
 
 /// Describes the outcome of one scheduled time of a schedule: the job that it enqueued, or the reason why it did not

@@ -64,7 +64,8 @@ pub struct ScheduleInfo {
     pub next: Option<SystemTime>,
     /// IDs of the schedule's unfinished jobs. Always empty if the overlap policy allows concurrent runs.
     pub live: Vec<String>,
-    /// Number of runs that are due but are waiting for the schedule's unfinished jobs (`live`) to finish.
+    /// Number of runs that are due but are waiting for the jobs in `live` to finish or, if there are none, for
+    /// admission.
     pub waiting: u32,
     /// Outcomes of the most recent times at which the schedule was due, newest first. Empty if the schedule was
     /// returned as part of a list.
