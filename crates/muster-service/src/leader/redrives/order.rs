@@ -129,12 +129,10 @@ impl Sorting {
                 };
                 let mut superseded = match latest {
                     Some(by) => Some(Error::SupersededByRun { job: *id, by }),
-                    None => {
-                        other_run(store, &filter, &job, &row.what)?.or_else(|| self.newest.newer_than(&job, &row.what))
-                    }
+                    None => other_run(store, &filter, &job, &row.what)?,
                 };
                 if superseded.is_none() {
-                    match undo.decide(&job)? {
+                    match undo.decide(&job, self.newest.newer_than(&job, &row.what))? {
                         Verdict::Redrive => {}
                         Verdict::Skip(reason) => superseded = Some(reason),
                         Verdict::NextPart => break 'part,
@@ -235,7 +233,7 @@ fn unordered(store: &StateStore, row: &RedriveRow, most: usize, newest_only: boo
         let mut superseded = other_run(store, &filter, &job, &row.what)?;
         // The jobs of this pass have no parent on which the verdict could depend.
         if superseded.is_none()
-            && let Verdict::Skip(reason) = undo.decide(&job)?
+            && let Verdict::Skip(reason) = undo.decide(&job, None)?
         {
             superseded = Some(reason);
         }

@@ -54,10 +54,11 @@ impl<'a> Undo<'a> {
         self.lookups >= LOOKUPS_MAX
     }
 
-    /// Decides about a matching job that no newer job supersedes.
-    pub(super) fn decide(&mut self, job: &JobRow) -> Result<Verdict> {
+    /// Decides about a matching job. `newer` is the reason to skip it if its unique key has a newer job, which does not
+    /// keep a restored parent from starting it again.
+    pub(super) fn decide(&mut self, job: &JobRow, newer: Option<Error>) -> Result<Verdict> {
         if !self.redrive.skip_superseded {
-            return Ok(Verdict::Redrive);
+            return Ok(newer.map_or(Verdict::Redrive, Verdict::Skip));
         }
         let (id, mut owner) = (job.spec.id, self.owner_of(job)?);
         let is_hook = owner.as_ref().is_some_and(|owner| owner.has_hook);
@@ -77,6 +78,9 @@ impl<'a> Undo<'a> {
                 return Ok(Verdict::NextPart);
             }
             owner = self.owner_of(&row)?.filter(|owner| !owner.has_hook);
+        }
+        if let Some(reason) = newer {
+            return Ok(Verdict::Skip(reason));
         }
         // The redrive skips the other children, which belong to their parent.
         if job.spec.owning_parent().is_none() {
