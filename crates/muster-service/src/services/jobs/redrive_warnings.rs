@@ -62,7 +62,8 @@ impl Api {
         holders.await.unwrap_or_default().into_iter().map(blocked).collect()
     }
 
-    /// Looks for a unique key among the children that the redrive starts again, and among their descendants.
+    /// Returns a warning unless it can rule out a unique key among the children that the redrive starts again, and
+    /// among their descendants.
     async fn older_payload_of_descendant(
         &self,
         job: &JobRow,
@@ -74,22 +75,32 @@ impl Api {
         let kept: HashSet<_> = kept.map(|step| &step.name).collect();
         let restarted = job.steps.iter().filter(|step| !kept.contains(&step.name));
         let mut children: VecDeque<_> = restarted.filter_map(child_of).collect();
+        let id = job.spec.id;
         while let Some(child) = children.pop_front() {
-            *lookups += 1;
-            // A failed lookup must not prevent the redrive.
-            let latest = self.latest_run(job.tenant, child, deadline).await.ok()?;
-            if let Some(child) = latest.and_then(|latest| latest.row) {
-                if child.spec.unique_or_yielded().is_some() {
-                    let (id, descendant) = (job.spec.id, child.spec.id);
-                    let message = format!(
-                        "job {id} may start its descendant {descendant} again, although a newer job with that \
-                         descendant's unique key may have run"
-                    );
-                    return Some(warning("OLDER_PAYLOAD", id, &message));
-                }
-                children.extend(child.steps.iter().filter_map(child_of));
+            let mut row = None;
+            if *lookups < DESCENDANTS_MAX {
+                *lookups += 1;
+                // A failed lookup must not prevent the redrive.
+                let latest = self.latest_run(job.tenant, child, deadline).await;
+                row = latest.ok().flatten().and_then(|latest| latest.row);
             }
-            children.truncate(DESCENDANTS_MAX - *lookups);
+            let message = match row {
+                Some(row) if row.spec.unique_or_yielded().is_none() => {
+                    children.extend(row.steps.iter().filter_map(child_of));
+                    children.truncate(DESCENDANTS_MAX);
+                    continue;
+                }
+                Some(row) => format!(
+                    "job {id} may start its descendant {} again, although a newer job with that descendant's unique \
+                     key may have run",
+                    row.spec.id
+                ),
+                None => format!(
+                    "job {id} may start its descendant {child} again, which was deleted or could not be checked; if \
+                     it has a unique key, a newer job with that key may have run"
+                ),
+            };
+            return Some(warning("OLDER_PAYLOAD", id, &message));
         }
         None
     }
