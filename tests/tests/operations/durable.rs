@@ -7,6 +7,7 @@ mod mailboxes;
 mod older_payloads;
 mod redrive_warnings;
 mod redrives;
+mod restarted_children;
 mod signals;
 mod suspensions;
 mod waits;

@@ -16,6 +16,10 @@ pub const REPLAY_KEY: &str = "muster-replay-of";
 /// The number of low bits of a sequence number that count the jobs of its log entry.
 pub(crate) const SEQUENCE_POSITION_BITS: u32 = 24;
 
+/// The [`JobExtras::payload_sequence`] of a child that descends from a redrive. It may repeat an earlier child, so the age
+/// of its payload is unknown.
+const UNKNOWN_SEQUENCE: u64 = u64::MAX;
+
 /// Returns the index of the log entry that issued a job's sequence number.
 pub const fn index_of_sequence(sequence: u64) -> LogIndex {
     sequence >> SEQUENCE_POSITION_BITS
@@ -90,15 +94,23 @@ impl JobExtras {
 }
 
 impl JobSpec {
-    pub(crate) fn stored_payload_sequence(&self) -> Option<u64> {
-        Some(self.extras.as_ref()?.payload_sequence).filter(|sequence| *sequence != 0)
+    fn stored_payload_sequence(&self) -> u64 {
+        self.extras.as_ref().map_or(0, |extras| extras.payload_sequence)
     }
 
-    /// Records that the payload of this redrive or replay is newer than every job that existed when it was built.
+    /// Records that the payload of this redrive or replay is newer than every job that existed when it was built. A
+    /// redrive that returns to its position in an ordering key keeps its age, because the later jobs follow it.
     pub fn mark_payload_as_new(&mut self, level: u32) {
         let sequence = self.history_searched.saturating_add(1) << SEQUENCE_POSITION_BITS;
-        if let Some(extras) = &mut self.extras {
+        if let Some(extras) = self.extras.as_mut().filter(|extras| extras.first_sequence == 0) {
             extras.set_payload_sequence(Some(sequence), level);
+        }
+    }
+
+    /// Records that the age of this child's payload is unknown if `parent` is a redrive or descends from one.
+    pub(crate) fn inherit_payload_age(&mut self, parent: &Self) {
+        if parent.origin == Origin::Redrive || parent.stored_payload_sequence() == UNKNOWN_SEQUENCE {
+            self.extras.get_or_insert_default().payload_sequence = UNKNOWN_SEQUENCE;
         }
     }
 
@@ -136,11 +148,14 @@ impl JobRow {
 
     /// Returns the sequence number that orders the payloads of a unique key from oldest to newest. A redrive or replay
     /// has that of its original, even after the original has been deleted. It is unknown for the descendants of a
-    /// replay, and for redrives and replays that were created before [`Feature::RedriveKeepsUniqueKey`].
+    /// replay, for the children that the steps of a redrive or of such a child start, and for redrives and replays that
+    /// were created before [`Feature::RedriveKeepsUniqueKey`].
     pub fn payload_sequence(&self) -> Option<u64> {
-        let is_original = self.redriven_from.is_none() && !self.spec.is_replay();
-        let stored = self.spec.stored_payload_sequence();
-        stored.or_else(|| is_original.then_some(self.sequence))
+        match self.spec.stored_payload_sequence() {
+            0 => (self.redriven_from.is_none() && !self.spec.is_replay()).then_some(self.sequence),
+            UNKNOWN_SEQUENCE => None,
+            stored => Some(stored),
+        }
     }
 
     /// Returns the start time that a redrive inherits. If the job finished before it was due, the redrive waits for the

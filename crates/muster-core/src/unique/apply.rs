@@ -119,12 +119,6 @@ impl Core {
             extras.yielded_unique = yielded
                 .filter(|_| self.has(Feature::RedriveKeepsUniqueKey))
                 .map(Box::new);
-            // The successor runs later, so even a new payload must not supersede it.
-            let successor = &self.jobs[successor];
-            if extras.payload_sequence > successor.sequence {
-                let age = successor.spec.stored_payload_sequence().unwrap_or(successor.sequence);
-                extras.payload_sequence = age.saturating_sub(1);
-            }
         }
     }
 

@@ -151,6 +151,43 @@ async fn new_payload_does_not_supersede_a_job_behind_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_payload_does_not_supersede_a_later_job_that_has_lost_the_unique_key() {
+    for is_cancelled_first in [false, true] {
+        let (server, node) = start().await;
+        let enqueue = "job enqueue index --unique a --unique-until 2s --ordering-key account --ordering strict";
+        muster_json(&node, enqueue).await;
+        Run::next(&node, "index").await.die(&[]).await;
+        let later = muster_json(&node, enqueue).await;
+        if is_cancelled_first {
+            muster_json(&node, "job cancel --kind index").await;
+        }
+        advance(&server, MINUTE).await;
+        let groups = muster_json(&node, "dead groups").await;
+        let group = groups[0]["group"].as_str().unwrap();
+        muster_json(&node, &format!("dead redrive --group {group} --payload 1")).await;
+        muster_json(&node, "job cancel --kind index").await;
+        muster_json(&node, UNDO).await;
+        assert_eq!(
+            node.job(later["id"].as_str().unwrap()).await["redrivenAs"],
+            Run::next(&node, "index").await.id()
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn undo_reports_that_a_superseded_child_starts_again() {
+    let (_server, node) = start().await;
+    let mut step = child("index");
+    step["child"]["job"]["unique"] = json!({ "key": "a" });
+    Run::begin(&node, "order").await.wait_for(&[step]).await;
+    muster_json(&node, "job cancel --kind order").await;
+    index(&node, "a", None).await;
+    let output = muster_json(&node, UNDO).await;
+    let message = output["skipped"][0]["message"].as_str().unwrap();
+    assert!(message.contains("starts its descendant"), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarted_descendant_with_a_unique_key_is_reported() {
     let (_server, node) = start().await;
     let mut index = child("index");

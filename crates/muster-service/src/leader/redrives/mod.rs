@@ -556,7 +556,7 @@ fn with_payload(
     let payload = match new {
         None => return Ok(spec),
         Some(NewPayload::Whole(payload)) => {
-            // The payload is as new as the redrive, whereas a patched one still contains old data.
+            // Only a whole payload can be new, because a patched one still contains old data.
             spec.mark_payload_as_new(level);
             payload.clone()
         }
