@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use muster_client::{AttemptEnd, Enqueue, JobState, OrderingPolicy, RawJob};
 use muster_tests::{Cluster, call_json, eventually};
-use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -253,10 +252,14 @@ async fn example_workers_in_manual_run_jobs() {
         let address = lossy_proxy(cluster.addresses()[0].trim_start_matches("http://").to_owned()).await;
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), program.replace("127.0.0.1:7001", &address)).unwrap();
+        // The Bash worker's last `sleep` and `curl` exit after it, and must not keep the test's own output open.
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let output = || std::fs::read_to_string(log.path()).unwrap();
         let worker = Command::new(language)
             .arg(file.path())
             .stdin(Stdio::null())
-            .process_group(0)
+            .stdout(log.as_file().try_clone().unwrap())
+            .stderr(log.as_file().try_clone().unwrap())
             .kill_on_drop(true)
             .spawn();
         let Ok(mut worker) = worker else {
@@ -272,7 +275,7 @@ async fn example_workers_in_manual_run_jobs() {
         for job in jobs {
             let job = client.enqueue_raw(job, Enqueue::new().max_attempts(1)).await.unwrap();
             let ended = client.wait(job.id, LONG).await;
-            ends.push(ended.unwrap_or_else(|error| panic!("{language}: {error}")));
+            ends.push(ended.unwrap_or_else(|error| panic!("{language}: {error}\n{}", output())));
         }
         assert_eq!(&ends[0].result[..], b"4", "{language}: {:?}", ends[0]);
         assert_eq!(ends[0].crashes, 0, "{language}");
@@ -283,9 +286,6 @@ async fn example_workers_in_manual_run_jobs() {
             worker.try_wait().unwrap().is_none(),
             "the {language} worker is still running"
         );
-        // The Bash worker's `sleep` and `curl` would outlive the test.
-        let group = Pid::from_raw(worker.id().unwrap().cast_signed()).unwrap();
-        kill_process_group(group, Signal::KILL).unwrap();
     }
 }
 
