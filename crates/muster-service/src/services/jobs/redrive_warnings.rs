@@ -85,19 +85,20 @@ impl Api {
                 row = latest.ok().flatten().and_then(|latest| latest.row);
             }
             let message = match row {
-                Some(row) if row.spec.unique_or_yielded().is_none() => {
-                    children.extend(row.steps.iter().filter_map(child_of));
-                    children.truncate(DESCENDANTS_MAX);
-                    continue;
-                }
-                Some(row) => format!(
+                Some(row) if row.spec.unique_or_yielded().is_some() => format!(
                     "job {id} may start its descendant {} again, although a newer job with that descendant's unique \
                      key may have run",
                     row.spec.id
                 ),
-                None => format!(
+                // A continuation has discarded the earlier steps.
+                Some(row) if row.generation() == 0 => {
+                    children.extend(row.steps.iter().filter_map(child_of));
+                    children.truncate(DESCENDANTS_MAX);
+                    continue;
+                }
+                _ => format!(
                     "job {id} may start its descendant {child} again, which was deleted or could not be checked; if \
-                     it has a unique key, a newer job with that key may have run"
+                     it or its children have a unique key, a newer job with that key may have run"
                 ),
             };
             return Some(warning("OLDER_PAYLOAD", id, &message));
@@ -154,7 +155,7 @@ fn older_payload(job: &JobRow, handled: Handled) -> Option<ReasonCount> {
     let advice = if job.is_entity() {
         ""
     } else if handled.newer_jobs {
-        "; --skip-superseded found none, but cannot see deleted or unfinished jobs"
+        "; --skip-superseded found none, but ignores deleted jobs, unfinished jobs and the children of redrives"
     } else {
         "; a bulk redrive with --skip-superseded checks for one"
     };
