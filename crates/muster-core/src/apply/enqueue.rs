@@ -368,7 +368,11 @@ impl Core {
         self.entry.accepted += 1;
         let order = self.join_order(lane, &mut spec);
         if order != NO_ORDER {
-            sequence = self.sequence_in(order, &spec, from, sequence);
+            let last = sequence;
+            sequence = self.sequence_in(order, &spec, from, last);
+            if sequence != last {
+                spec.backdate_new_payload(sequence);
+            }
         }
         let awaits_key = spec.unique().is_some() && self.is_key_held(tenant, &spec);
         let state = if awaits_parents {

@@ -98,18 +98,31 @@ impl JobSpec {
         self.extras.as_ref().map_or(0, |extras| extras.payload_sequence)
     }
 
-    /// Records that the payload of this redrive or replay is newer than every job that existed when it was built. A
-    /// redrive that returns to its position in an ordering key keeps its age, because the later jobs follow it.
+    pub(crate) fn has_unknown_age(&self) -> bool {
+        self.stored_payload_sequence() == UNKNOWN_SEQUENCE
+    }
+
+    /// Records that the payload of this redrive or replay is newer than every job that existed when it was built.
     pub fn mark_payload_as_new(&mut self, level: u32) {
         let sequence = self.history_searched.saturating_add(1) << SEQUENCE_POSITION_BITS;
-        if let Some(extras) = self.extras.as_mut().filter(|extras| extras.first_sequence == 0) {
+        if let Some(extras) = &mut self.extras {
             extras.set_payload_sequence(Some(sequence), level);
+        }
+    }
+
+    /// Gives the new payload of a redrive the age of the earlier position to which it returns in its ordering key, so
+    /// that it does not supersede the jobs behind it.
+    pub(crate) fn backdate_new_payload(&mut self, position: u64) {
+        if let Some(extras) = &mut self.extras
+            && index_of_sequence(extras.payload_sequence) > self.history_searched
+        {
+            extras.payload_sequence = position;
         }
     }
 
     /// Records that the age of this child's payload is unknown if `parent` is a redrive or descends from one.
     pub(crate) fn inherit_payload_age(&mut self, parent: &Self) {
-        if parent.origin == Origin::Redrive || parent.stored_payload_sequence() == UNKNOWN_SEQUENCE {
+        if parent.origin == Origin::Redrive || parent.has_unknown_age() {
             self.extras.get_or_insert_default().payload_sequence = UNKNOWN_SEQUENCE;
         }
     }
@@ -148,8 +161,7 @@ impl JobRow {
 
     /// Returns the sequence number that orders the payloads of a unique key from oldest to newest. A redrive or replay
     /// has that of its original, even after the original has been deleted. It is unknown for the descendants of a
-    /// replay, for the children that the steps of a redrive or of such a child start, and for redrives and replays that
-    /// were created before [`Feature::RedriveKeepsUniqueKey`].
+    /// redrive or replay, and for redrives and replays that were created before [`Feature::RedriveKeepsUniqueKey`].
     pub fn payload_sequence(&self) -> Option<u64> {
         match self.spec.stored_payload_sequence() {
             0 => (self.redriven_from.is_none() && !self.spec.is_replay()).then_some(self.sequence),

@@ -63,9 +63,6 @@ impl Core {
     /// Prepares `child` as the child job of a new step. It joins its parent's batch only if it names that batch.
     pub(super) fn as_child_of_step(&self, parent: JobRef, step: &Step, mut child: JobSpec) -> JobSpec {
         self.link_to_parent(parent, &mut child);
-        if self.has(Feature::RedriveKeepsUniqueKey) {
-            child.inherit_payload_age(&self.jobs[parent].spec);
-        }
         let extras = child.extras.get_or_insert_default();
         extras.parent_step = Some(step.name.clone());
         extras.detached = matches!(step.source, StepSource::Child { detached: true, .. });

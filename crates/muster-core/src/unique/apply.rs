@@ -223,7 +223,9 @@ impl Core {
         let previous = job.state;
         let keeps_debug = self.has(Feature::MergeKeepsDebugMode) && job.spec.is_debug();
         let is_redrive = self.has(Feature::RedriveKeepsUniqueKey) && job.spec.origin == Origin::Redrive;
-        let payload_sequence = (is_redrive && !spec.is_replay()).then(|| self.next_sequence());
+        let is_new_payload = !spec.is_replay() && !spec.has_unknown_age();
+        let renews_age = is_new_payload && (is_redrive || job.spec.has_unknown_age());
+        let payload_sequence = renews_age.then(|| self.next_sequence());
         let (id, lane, waited) = (job.spec.id, job.lane, previous == JobState::Available);
         // The checkpoint and steps of earlier attempts belong to the old payload.
         if job.rare.is_some() {

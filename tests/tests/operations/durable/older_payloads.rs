@@ -2,7 +2,7 @@
 //!
 //! Every enqueue has a higher revision as its payload, and every unique key has its own kind and ordering key.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 use rand::prelude::*;
 
@@ -29,8 +29,6 @@ struct History<'a> {
     random: StdRng,
     is_ordered: bool,
     revision: u64,
-    /// For each `--payload` in an ordering key, the revision that it replaced, and whose age it has.
-    repaired: HashMap<u64, u64>,
     finished: Vec<Finished>,
     /// The steps so far, for the message of a failed assertion.
     trace: Vec<String>,
@@ -45,7 +43,6 @@ impl<'a> History<'a> {
             random: StdRng::seed_from_u64(seed as u64),
             is_ordered: seed.is_multiple_of(2),
             revision: 0,
-            repaired: HashMap::new(),
             finished: Vec::new(),
             trace: Vec::new(),
             accepted_calls: HashSet::new(),
@@ -117,7 +114,6 @@ impl<'a> History<'a> {
             run.succeed(Value::Null).await;
         }
         let (id, revision) = (run.id().to_owned(), number(&run.job["payload"]["json"]));
-        let revision = self.repaired.get(&revision).copied().unwrap_or(revision);
         self.finished.push(Finished { id, revision, is_dead });
         self.trace.push(format!("{:?}", self.finished.last()));
         true
@@ -141,18 +137,16 @@ impl<'a> History<'a> {
 
     /// Redrives one job from the dead-job group of `id`.
     async fn redrive_with_new_payload(&mut self, id: &str) {
+        // The payload is the newest only if no job waits behind it.
+        if self.is_ordered {
+            self.drain().await;
+        }
         self.revision += 1;
         let job = muster_json(self.node, &format!("job get {id}")).await;
         if let Some(group) = job["group"].as_str() {
-            let before = self.dead().await;
             let line = format!("dead redrive --group {group} --limit 1 --payload {}", self.revision);
             muster_json(self.node, &line).await;
             self.trace.push(line);
-            let redriven = &before - &self.dead().await;
-            let original = self.finished.iter().find(|job| redriven.contains(&job.id));
-            if let Some(original) = original.filter(|_| self.is_ordered) {
-                self.repaired.insert(self.revision, original.revision);
-            }
         }
     }
 

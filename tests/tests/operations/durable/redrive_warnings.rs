@@ -188,6 +188,40 @@ async fn undo_reports_that_a_superseded_child_starts_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn follow_up_of_a_redrive_is_newer_only_after_an_enqueue_replaced_its_payload() {
+    for is_replaced in [false, true] {
+        let (_server, node) = start().await;
+        let order = Run::begin(&node, "order").await;
+        order.die(&[]).await;
+        index(&node, "a", Some("Broken")).await;
+        redrive(&node, json!({ "id": order.id() })).await;
+        let children = json!([{ "kind": "index", "unique": { "key": "a" } }]);
+        let order = Run::next(&node, "order").await;
+        order.report(json!({ "succeeded": { "children": children } })).await;
+        if is_replaced {
+            muster_json(&node, "job enqueue index --unique a --on-conflict replace").await;
+        }
+        Run::next(&node, "index").await.succeed(Value::Null).await;
+        let output = muster_json(&node, "job redrive --kind index --skip-superseded").await;
+        assert_eq!(output["redriven"], u64::from(!is_replaced), "{output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restarted_child_that_has_continued_is_reported() {
+    let (_server, node) = start().await;
+    Run::begin(&node, "order").await.wait_for(&[child("ship")]).await;
+    // A continuation discards the steps that would show the child's own children.
+    let continued = json!({ "continued": { "payload": { "json": 1 } } });
+    Run::next(&node, "ship").await.report(continued).await;
+    Run::next(&node, "ship").await.succeed(Value::Null).await;
+    let order = Run::next(&node, "order").await;
+    order.die(&[]).await;
+    let line = format!("job redrive {} --from-step ship", order.id());
+    assert_eq!(warnings(&node, &line).await, ["OLDER_PAYLOAD 1"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarted_descendant_with_a_unique_key_is_reported() {
     let (_server, node) = start().await;
     let mut index = child("index");
