@@ -370,8 +370,11 @@ impl Core {
         if order != NO_ORDER {
             let last = sequence;
             sequence = self.sequence_in(order, &spec, from, last);
-            if sequence != last {
-                spec.backdate_new_payload(sequence);
+            // A redrive that returns to its position must not supersede the jobs that wait behind it.
+            if sequence != last
+                && let Some((_, head, _)) = self.orders[order].line.first()
+            {
+                spec.backdate_new_payload(sequence.max(head.saturating_sub(1)));
             }
         }
         let awaits_key = spec.unique().is_some() && self.is_key_held(tenant, &spec);

@@ -187,7 +187,7 @@ mod tests {
         spec.mark_payload_as_new(LEVEL_MAX);
         let from = first.spec.id;
         bed.one(Command::Redrive { from, spec, by: 0 });
-        assert_eq!(bed.row(11).payload_sequence(), Some(first.sequence));
+        assert_eq!(bed.row(11).payload_sequence(), Some(second.sequence - 1));
     }
 
     #[test]

@@ -110,13 +110,12 @@ impl JobSpec {
         }
     }
 
-    /// Gives the new payload of a redrive the age of the earlier position to which it returns in its ordering key, so
-    /// that it does not supersede the jobs behind it.
-    pub(crate) fn backdate_new_payload(&mut self, position: u64) {
+    /// Gives the payload an earlier sequence number if [`Self::mark_payload_as_new`] has just renewed it.
+    pub(crate) fn backdate_new_payload(&mut self, sequence: u64) {
         if let Some(extras) = &mut self.extras
             && index_of_sequence(extras.payload_sequence) > self.history_searched
         {
-            extras.payload_sequence = position;
+            extras.payload_sequence = sequence;
         }
     }
 

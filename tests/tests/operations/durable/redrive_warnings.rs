@@ -151,26 +151,24 @@ async fn new_payload_does_not_supersede_a_job_behind_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_payload_does_not_supersede_a_later_job_that_has_lost_the_unique_key() {
-    for is_cancelled_first in [false, true] {
+async fn new_payload_is_older_only_than_the_jobs_that_wait_behind_it() {
+    for is_behind in [false, true] {
         let (server, node) = start().await;
-        let enqueue = "job enqueue index --unique a --unique-until 2s --ordering-key account --ordering strict";
-        muster_json(&node, enqueue).await;
+        let unordered = "job enqueue index --unique a --unique-until 2s";
+        let ordered = format!("{unordered} --ordering-key account --ordering strict");
+        muster_json(&node, &ordered).await;
         Run::next(&node, "index").await.die(&[]).await;
-        let later = muster_json(&node, enqueue).await;
-        if is_cancelled_first {
-            muster_json(&node, "job cancel --kind index").await;
-        }
+        muster_json(&node, if is_behind { &ordered } else { unordered }).await;
+        assert_eq!(node.run("index", None).await.is_empty(), is_behind);
+        // The later job loses the unique key.
         advance(&server, MINUTE).await;
         let groups = muster_json(&node, "dead groups").await;
         let group = groups[0]["group"].as_str().unwrap();
         muster_json(&node, &format!("dead redrive --group {group} --payload 1")).await;
         muster_json(&node, "job cancel --kind index").await;
-        muster_json(&node, UNDO).await;
-        assert_eq!(
-            node.job(later["id"].as_str().unwrap()).await["redrivenAs"],
-            Run::next(&node, "index").await.id()
-        );
+        assert_eq!(muster_json(&node, UNDO).await["redriven"], 1);
+        let has_new_payload = Run::next(&node, "index").await.job["payload"]["json"] == 1;
+        assert_eq!(has_new_payload, !is_behind);
     }
 }
 
