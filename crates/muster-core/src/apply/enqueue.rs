@@ -368,14 +368,7 @@ impl Core {
         self.entry.accepted += 1;
         let order = self.join_order(lane, &mut spec);
         if order != NO_ORDER {
-            let last = sequence;
-            sequence = self.sequence_in(order, &spec, from, last);
-            // A redrive that returns to its position must not supersede the jobs that wait behind it.
-            if sequence != last
-                && let Some((_, head, _)) = self.orders[order].line.first()
-            {
-                spec.backdate_new_payload(sequence.max(head.saturating_sub(1)));
-            }
+            sequence = self.sequence_in(order, &spec, from, sequence);
         }
         let awaits_key = spec.unique().is_some() && self.is_key_held(tenant, &spec);
         let state = if awaits_parents {

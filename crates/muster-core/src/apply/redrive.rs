@@ -30,6 +30,7 @@ impl Core {
         }
         spec.origin = Origin::Redrive;
         self.load_key_holders(tenant, &spec);
+        self.keep_successor_newer(tenant, &mut spec, from);
         self.yield_unique_key(tenant, &mut spec, from);
         let claim = self.claim_of_redrive(tenant, &spec, self.is_exempt_from_quota(tenant, &spec, Some(from)));
         let enqueued = self.with_claim(claim, |core| core.enqueue_from(spec, Some(from)))?;
@@ -171,23 +172,58 @@ mod tests {
         }
     }
 
+    fn redrive_with_new_payload(bed: &mut Harness, dead: &JobRow, id: u128) {
+        let mut spec = Box::new(dead.redriven(JobId(id), 0, bed.core.meta().applied, LEVEL_MAX));
+        spec.mark_payload_as_new(LEVEL_MAX);
+        let from = dead.spec.id;
+        bed.one(Command::Redrive { from, spec, by: 0 });
+    }
+
     #[test]
     fn new_payload_is_older_than_a_redrive_that_waits_behind_it() {
+        // A second redrive of a job goes to the back of the key, so its position differs from the age of its payload.
+        for redriven_as in [None, Some(JobId(99))] {
+            let mut bed = Harness::at_level(LEVEL_MAX);
+            let debounced = |id| strict(unique(id, "k", Until::Finished, OnConflict::Debounce));
+            bed.open(1, 99);
+            bed.enqueue(debounced(1));
+            bed.end(1, failed(false, 0));
+            let first = bed.ended(1);
+            bed.enqueue(debounced(2));
+            bed.cancel(2);
+            let mut second = bed.ended(2);
+            second.redriven_as = redriven_as;
+            bed.redrive(&second, 12);
+            redrive_with_new_payload(&mut bed, &first, 11);
+            assert_eq!(bed.row(11).payload_sequence(), Some(second.sequence - 1));
+        }
+    }
+
+    #[test]
+    fn job_without_the_unique_key_does_not_make_a_new_payload_older() {
         let mut bed = Harness::at_level(LEVEL_MAX);
-        let debounced = |id| strict(unique(id, "k", Until::Finished, OnConflict::Debounce));
         bed.open(1, 99);
-        bed.enqueue(debounced(1));
+        bed.enqueue(strict(unique(1, "k", Until::Finished, OnConflict::Reject)));
         bed.end(1, failed(false, 0));
-        let first = bed.ended(1);
-        bed.enqueue(debounced(2));
-        bed.cancel(2);
-        let second = bed.ended(2);
-        bed.redrive(&second, 12);
-        let mut spec = Box::new(first.redriven(JobId(11), 0, bed.core.meta().applied, LEVEL_MAX));
-        spec.mark_payload_as_new(LEVEL_MAX);
-        let from = first.spec.id;
-        bed.one(Command::Redrive { from, spec, by: 0 });
-        assert_eq!(bed.row(11).payload_sequence(), Some(second.sequence - 1));
+        let dead = bed.ended(1);
+        bed.enqueue(strict(job(2)));
+        redrive_with_new_payload(&mut bed, &dead, 11);
+        assert!(bed.row(11).payload_sequence() > bed.row(2).payload_sequence());
+    }
+
+    #[test]
+    fn follow_up_of_a_redrive_passes_its_unknown_age_to_the_job_that_it_replaces() {
+        let mut bed = Harness::at_level(LEVEL_MAX);
+        let replacing = |id| unique(id, "k", Until::Finished, OnConflict::Replace);
+        bed.open(1, 99);
+        bed.enqueue(job(1));
+        bed.end(1, failed(false, 0));
+        bed.redrive(&bed.ended(1), 11);
+        let start = Start::After(WEEK);
+        bed.enqueue(JobSpec { start, ..replacing(2) });
+        assert!(bed.row(2).payload_sequence().is_some());
+        bed.end(11, with_children(vec![replacing(3)]));
+        assert_eq!(bed.row(2).payload_sequence(), None);
     }
 
     #[test]

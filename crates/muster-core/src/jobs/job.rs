@@ -373,7 +373,7 @@ pub struct JobExtras {
     /// The state with which the job's durable function starts. Like `steps`, it is moved out when the job is accepted.
     pub function: Option<Box<FunctionState>>,
     /// For a redrive or replay with a unique key, the sequence number of the enqueue that supplied its payload, or 0
-    /// if it is unknown. It is `u64::MAX` for a child that descends from a redrive, and 0 for other jobs.
+    /// if it is unknown. It is `u64::MAX` if a descendant of a redrive supplied the payload, and 0 for other jobs.
     pub payload_sequence: u64,
     /// The unique key that a redriven job runs without, because a job behind it in its ordering key holds it.
     pub yielded_unique: Option<Box<Unique>>,

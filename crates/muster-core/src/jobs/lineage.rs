@@ -16,9 +16,9 @@ pub const REPLAY_KEY: &str = "muster-replay-of";
 /// The number of low bits of a sequence number that count the jobs of its log entry.
 pub(crate) const SEQUENCE_POSITION_BITS: u32 = 24;
 
-/// The [`JobExtras::payload_sequence`] of a child that descends from a redrive. It may repeat an earlier child, so the age
-/// of its payload is unknown.
-const UNKNOWN_SEQUENCE: u64 = u64::MAX;
+/// The [`JobExtras::payload_sequence`] of a payload that a descendant of a redrive has supplied. That job may repeat an
+/// earlier one, so the payload's age is unknown.
+pub(crate) const UNKNOWN_SEQUENCE: u64 = u64::MAX;
 
 /// Returns the index of the log entry that issued a job's sequence number.
 pub const fn index_of_sequence(sequence: u64) -> LogIndex {
@@ -110,12 +110,17 @@ impl JobSpec {
         }
     }
 
-    /// Gives the payload an earlier sequence number if [`Self::mark_payload_as_new`] has just renewed it.
-    pub(crate) fn backdate_new_payload(&mut self, sequence: u64) {
+    /// If [`Self::mark_payload_as_new`] has just renewed the payload, makes it older than that of `later`, a job with
+    /// the sequence number `sequence`.
+    pub(crate) fn backdate_new_payload(&mut self, later: &Self, sequence: u64) {
         if let Some(extras) = &mut self.extras
             && index_of_sequence(extras.payload_sequence) > self.history_searched
         {
-            extras.payload_sequence = sequence;
+            let age = match later.stored_payload_sequence() {
+                0 | UNKNOWN_SEQUENCE => sequence,
+                stored => stored,
+            };
+            extras.payload_sequence = age.saturating_sub(1);
         }
     }
 

@@ -10,6 +10,7 @@ use crate::collections::refs::{JobRef, TenantRef};
 use crate::core::Core;
 use crate::jobs::debug::DEBUG_KEY;
 use crate::jobs::job::{JobSpec, JobState, Origin, Start};
+use crate::jobs::lineage::UNKNOWN_SEQUENCE;
 use crate::jobs::live::Persistence;
 use crate::level::Feature;
 use crate::protocol::hash::Effect;
@@ -102,6 +103,25 @@ impl Core {
             && self
                 .resident_number(job)
                 .is_some_and(|number| self.jobs[number].cancel_asked)
+    }
+
+    /// Keeps a new payload in the redrive of `dead` from superseding a job with the same unique key that is blocked behind
+    /// `dead`, and therefore runs later. That job holds the key, or has lost it and is first in its ordering key.
+    pub(crate) fn keep_successor_newer(&mut self, tenant: TenantRef, spec: &mut JobSpec, dead: JobId) {
+        let held = self.held_order_of(tenant, spec).filter(|(_, holder)| *holder == dead);
+        let (Some((order, _)), Some(key)) = (held, key_of(tenant, spec)) else {
+            return;
+        };
+        self.load_order_head(order);
+        let holder = (self.current_claims(&key)).and_then(|taken| self.resident_number(taken.holder));
+        let head = self.orders[order].line.first().map(|(_, _, number)| number);
+        let mut candidates = holder.into_iter().chain(head).map(|number| &self.jobs[number]);
+        let successor = candidates.find(|job| {
+            job.order == order && key_of(tenant, &job.spec).as_ref() == Some(&key) && !self.treats_as_replay(&job.spec)
+        });
+        if let Some(successor) = successor {
+            spec.backdate_new_payload(&successor.spec, successor.sequence);
+        }
     }
 
     /// Removes the unique key from the redrive of `dead` if a job that is blocked behind `dead` holds that key. Otherwise each would wait for
@@ -223,9 +243,11 @@ impl Core {
         let previous = job.state;
         let keeps_debug = self.has(Feature::MergeKeepsDebugMode) && job.spec.is_debug();
         let is_redrive = self.has(Feature::RedriveKeepsUniqueKey) && job.spec.origin == Origin::Redrive;
-        let is_new_payload = !spec.is_replay() && !spec.has_unknown_age();
-        let renews_age = is_new_payload && (is_redrive || job.spec.has_unknown_age());
-        let payload_sequence = renews_age.then(|| self.next_sequence());
+        let payload_sequence = if spec.has_unknown_age() {
+            Some(UNKNOWN_SEQUENCE)
+        } else {
+            ((is_redrive || job.spec.has_unknown_age()) && !spec.is_replay()).then(|| self.next_sequence())
+        };
         let (id, lane, waited) = (job.spec.id, job.lane, previous == JobState::Available);
         // The checkpoint and steps of earlier attempts belong to the old payload.
         if job.rare.is_some() {

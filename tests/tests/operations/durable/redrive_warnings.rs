@@ -151,7 +151,7 @@ async fn new_payload_does_not_supersede_a_job_behind_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_payload_is_older_only_than_the_jobs_that_wait_behind_it() {
+async fn new_payload_is_older_than_a_later_job_only_if_that_job_waits_behind_it() {
     for is_behind in [false, true] {
         let (server, node) = start().await;
         let unordered = "job enqueue index --unique a --unique-until 2s";
