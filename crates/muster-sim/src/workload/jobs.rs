@@ -72,6 +72,13 @@ impl Profile {
         if rng.percent(15) {
             children[1].put_in_batch(new_id(now, rng), Entrance::Outside);
         }
+        // The cluster tags this child if its parent was redriven.
+        children[0].extras.get_or_insert_default().unique = Some(Unique {
+            key: children[0].id.to_string().into(),
+            until: Until::Finished,
+            on_conflict: OnConflict::Replace,
+            max_wait: 0,
+        });
         children
     }
 
