@@ -136,7 +136,7 @@ pub use crate::tenants::limit::*;
 pub use crate::tenants::patterns::{PatternChange, PatternCommand, PatternPause, PatternRow, no_matching_tenant};
 pub use crate::tenants::pauses::{PauseRow, PauseTarget};
 pub use crate::tenants::quota::{Excess, Quota, QuotaBound, QuotaUse};
-pub use crate::unique::{OnConflict, SUPERSEDED, Unique, UniqueRow, Until};
+pub use crate::unique::{OLDER_PAYLOAD_TAG, OnConflict, SUPERSEDED, Unique, UniqueRow, Until};
 pub use crate::view::load::{LaneLimit, LaneLoad};
 pub use crate::workflow::{
     EndCounts, Need, PARENT_RESULTS_MAX, Parent, ParentEnd, ParentRow, WorkflowCommand, WorkflowJob, WorkflowRetry,

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
-use muster_core::{AuditedCall, Event, JobFilter, JobId, JobState, NodeId, Refusal, SessionId, TenantId, Timestamp};
+use muster_core::{
+    AuditedCall, Event, JobFilter, JobId, JobState, NodeId, OLDER_PAYLOAD_TAG, Refusal, SessionId, TenantId, Timestamp,
+};
 use muster_failpoint::failpoint;
 use muster_raft::{AppliedEntry, ApplySink, SessionAttempts};
 use parking_lot::{Mutex, RwLock};
@@ -42,10 +44,17 @@ pub struct NodeHub {
     pub(crate) stopping: CancellationToken,
     payloads: OnceLock<PayloadSource>,
     traces: OnceLock<TraceQueue>,
-    held_order_warnings: Mutex<WarningLimit>,
+    warnings: WarningLimits,
     pub(crate) signals: SchedulerSignals,
     pub(crate) scheduler: Mailbox<SchedulerMsg>,
     pub(crate) sessions: Mailbox<SessionsMsg>,
+}
+
+/// A separate limit for each warning that the leader logs, so that a frequent warning does not suppress another.
+#[derive(Debug, Default)]
+struct WarningLimits {
+    held_order: Mutex<WarningLimit>,
+    older_payload: Mutex<WarningLimit>,
 }
 
 impl NodeHub {
@@ -186,6 +195,7 @@ impl NodeHub {
                 | Event::JobEnded(_)
                 | Event::LimitClosed { .. }
                 | Event::OrderHeld { .. }
+                | Event::OlderPayload(_)
                 | Event::AttemptDiscarded { .. }
                 | Event::OrderReleased { .. }
                 | Event::NodeChanged { .. }
@@ -244,7 +254,7 @@ impl NodeHub {
 }
 
 /// Adds the events of one log entry to the metrics that only the leader counts, such as finished and retried jobs.
-fn count(events: &[Event], now: Timestamp, held_order_warnings: &Mutex<WarningLimit>) {
+fn count(events: &[Event], now: Timestamp, warnings: &WarningLimits) {
     let mut counts = EntryCounts::default();
     let mut lost: HashSet<JobId> = HashSet::new();
     for event in events {
@@ -252,7 +262,7 @@ fn count(events: &[Event], now: Timestamp, held_order_warnings: &Mutex<WarningLi
             Event::JobEnded(row) => counts.ended(row.state),
             Event::LimitClosed { level, throttled, .. } => counts.limit_closed(*level, *throttled),
             Event::OrderHeld { queue, key, job, .. } => {
-                if let Some(suppressed) = held_order_warnings.lock().admit(now) {
+                if let Some(suppressed) = warnings.held_order.lock().admit(now) {
                     tracing::warn!(
                         %job, %queue, %key, suppressed,
                         "a dead job is blocking its ordering key; redrive the job or release the key \
@@ -260,6 +270,17 @@ fn count(events: &[Event], now: Timestamp, held_order_warnings: &Mutex<WarningLi
                     );
                 }
                 counts.orders_held += 1;
+            }
+            Event::OlderPayload(spec) => {
+                if let Some(suppressed) = warnings.older_payload.lock().admit(now) {
+                    let key = spec.unique().map(|unique| &*unique.key);
+                    tracing::warn!(
+                        job = %spec.id, tenant = %spec.tenant, kind = %spec.kind, key, suppressed,
+                        "a job with a unique key received its payload from a redriven job, and may replace or follow \
+                         a newer payload (`muster job list --tag {OLDER_PAYLOAD_TAG}` lists all such jobs)"
+                    );
+                }
+                counts.older_payloads += 1;
             }
             Event::Audited(record) if &*record.call.action == AuditedCall::AUTOMATIC_ROLLBACK => {
                 let call = &record.call;
@@ -304,7 +325,7 @@ impl ApplySink for NodeHub {
             self.scheduler.cast(SchedulerMsg::Wake);
         }
         if self.signals.leads() {
-            count(&applied.events, applied.now, &self.held_order_warnings);
+            count(&applied.events, applied.now, &self.warnings);
             if let Some(traces) = self.traces.get() {
                 traces.offer(&applied.events);
             }

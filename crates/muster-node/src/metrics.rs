@@ -3,8 +3,8 @@
 //! Every node applies every entry, so each event is counted on only one node to keep sums over nodes correct:
 //!
 //! - The leader counts `muster_jobs_completed_total`, `muster_jobs_retried_total`, `muster_lease_lost_total`,
-//!   `muster_limit_closed_total`, `muster_order_held_total`, `muster_schedule_ticks_total`, `muster_queue_depth` and
-//!   `muster_unroutable`. Gauges drop to 0 when it steps down.
+//!   `muster_limit_closed_total`, `muster_order_held_total`, `muster_older_payload_total`,
+//!   `muster_schedule_ticks_total`, `muster_queue_depth` and `muster_unroutable`. Gauges drop to 0 when it steps down.
 //! - The node that holds the session counts `muster_wait_seconds`, `muster_run_seconds`, `muster_stale_reports_total`
 //!   and `muster_worker_sessions`.
 //! - Each node counts its own `muster_actor_restarts_total`.
@@ -31,6 +31,7 @@ pub(crate) struct EntryCounts {
     pub limits_closed: [u64; 5],
     pub keys_throttled: u64,
     pub orders_held: u64,
+    pub older_payloads: u64,
     /// The number of ticks (scheduled times) of schedules with each outcome, in the order of [`TICKS`].
     pub ticks: [u64; 6],
 }
@@ -103,6 +104,9 @@ impl EntryCounts {
         }
         if self.orders_held > 0 {
             counter!("muster_order_held_total").increment(self.orders_held);
+        }
+        if self.older_payloads > 0 {
+            counter!("muster_older_payload_total").increment(self.older_payloads);
         }
         if self.keys_throttled > 0 {
             counter!("muster_limit_closed_total", "level" => "key", "cause" => "throttled")

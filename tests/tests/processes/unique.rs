@@ -2,13 +2,15 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "test helpers")]
 
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use muster_client::{
-    Context, Enqueue, Enqueued, Error, JobError, JobId, JobState, OnConflict, RawJob, RawPayload, Unique, UniqueUntil,
-    WaitReason, Worker,
+    Batch, Context, Enqueue, Enqueued, Error, JobError, JobId, JobState, NewJob, OnConflict, RawJob, RawPayload,
+    Unique, UniqueUntil, WaitReason, Worker,
 };
 use muster_tests::{BackgroundWorker, Cluster, eventually, wait_for_finished_jobs};
 use tokio::sync::Semaphore;
@@ -137,4 +139,68 @@ async fn run_at_beyond_the_max_wait_or_deadline_is_rejected() {
         .enqueue_raw(index("4"), debounced(hour * 2).job_deadline(hour * 2))
         .await;
     assert!(!accepted.unwrap().existed);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn payloads_from_the_children_of_a_redrive_are_tagged_logged_and_counted() {
+    let cluster = Cluster::start().await;
+    let client = cluster.client().await;
+    let replace = |key| {
+        Enqueue::new()
+            .unique(key)
+            .on_conflict(OnConflict::Replace)
+            .delay(LONG * 100)
+    };
+    let is_fixed = Arc::new(AtomicBool::new(false));
+    let edit = move |_: RawPayload, context: Context| {
+        let is_fixed = is_fixed.swap(true, Ordering::SeqCst);
+        async move {
+            if !is_fixed {
+                return Err(JobError::permanent("on purpose"));
+            }
+            context.enqueue_on_success_with(NewJob::raw(index("old"), replace("child"))?)?;
+            let added = NewJob::raw(index("old"), replace("added to the batch"))?;
+            context.extend_batch([added]).await?;
+            Ok(Bytes::new())
+        }
+    };
+    let worker = BackgroundWorker::run(Worker::builder(&client).raw_handler("edit", edit).build().unwrap());
+    let in_batch = Enqueue::new().batch(client.open_batch(Batch::new("edits")).await.unwrap());
+    let dead = client.enqueue_raw(RawJob::new("edit", ""), in_batch).await.unwrap().id;
+    assert_eq!(client.wait(dead, LONG).await.unwrap().state, JobState::Dead);
+    let mut waiting = Vec::new();
+    for key in ["child", "added to the batch"] {
+        waiting.push(client.enqueue_raw(index("new"), replace(key)).await.unwrap().id);
+    }
+
+    let redriven = client.redrive(dead).await.unwrap().id;
+    assert_eq!(client.wait(redriven, LONG).await.unwrap().state, JobState::Succeeded);
+    let tagged = async || {
+        let jobs = cluster
+            .muster("job list --tag muster-older-payload -o json")
+            .await
+            .json();
+        let ids = jobs
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|job| job["id"].as_str().unwrap().parse().unwrap());
+        ids.collect::<HashSet<JobId>>()
+    };
+    assert_eq!(tagged().await, waiting.iter().copied().collect());
+    let leader = cluster.leader().await;
+    eventually("the leader has counted both payloads", LONG, || async {
+        let metrics = cluster.metrics(leader).await?;
+        metrics.contains("muster_older_payload_total 2\n").then_some(())
+    })
+    .await;
+    eventually("the leader has logged the first job", LONG, || async {
+        let is_warning = |line: &str| line.contains("muster-older-payload") && line.contains(&waiting[1].to_string());
+        cluster.log(leader).lines().any(is_warning).then_some(())
+    })
+    .await;
+
+    client.enqueue_raw(index("current"), replace("child")).await.unwrap();
+    assert_eq!(tagged().await, HashSet::from([waiting[1]]));
+    worker.stop().await;
 }

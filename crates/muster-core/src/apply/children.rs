@@ -103,9 +103,7 @@ impl Core {
         child.history_searched = self.entry.index;
         child.extras.get_or_insert_default().parent = Some(parent.id);
         self.inherit_replay_mark(parent, child);
-        if self.has(Feature::RedriveKeepsUniqueKey) {
-            child.inherit_payload_age(parent);
-        }
+        child.inherit_payload_age(parent, self.level());
         self.apply_defaults(child);
     }
 

@@ -423,6 +423,7 @@ impl Core {
         );
         if self.jobs[number].spec.unique().is_some() {
             self.join_unique_key(tenant, number);
+            self.report_older_payload(number);
         }
         self.join_workflow(number);
         if !step_rows.is_empty() {

@@ -195,6 +195,7 @@ impl Core {
         if has_started || !self.treats_as_replay(&job.spec) {
             let mut next = next.clone();
             self.inherit_replay_mark(&job.spec, &mut next);
+            next.inherit_payload_age(&job.spec, self.level());
             self.entry.followers.push(next);
         }
     }

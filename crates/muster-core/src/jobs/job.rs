@@ -377,6 +377,9 @@ pub struct JobExtras {
     pub payload_sequence: u64,
     /// The unique key that a redriven job runs without, because a job behind it in its ordering key holds it.
     pub yielded_unique: Option<Box<Unique>>,
+    /// The number of parents and continuations between a redrive and this job's payload, or 0 if the payload does not
+    /// descend from a redrive.
+    pub redrive_depth: u8,
 }
 
 impl JobExtras {

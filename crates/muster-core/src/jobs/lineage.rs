@@ -124,13 +124,6 @@ impl JobSpec {
         }
     }
 
-    /// Records that the age of this child's payload is unknown if `parent` is a redrive or descends from one.
-    pub(crate) fn inherit_payload_age(&mut self, parent: &Self) {
-        if parent.origin == Origin::Redrive || parent.has_unknown_age() {
-            self.extras.get_or_insert_default().payload_sequence = UNKNOWN_SEQUENCE;
-        }
-    }
-
     /// Makes this the job that is enqueued when `parent` is cancelled, by deriving its id from `parent` and recording
     /// `parent` as its creator.
     pub fn follow_cancel_of(&mut self, parent: JobId) {
@@ -198,7 +191,7 @@ impl JobRow {
         // The job's dependents have already been resolved, so the redrive does not rejoin the workflow.
         if let Some(extras) = &mut extras {
             extras.member = None;
-            (extras.first_sequence, extras.deadline_from) = (0, 0);
+            (extras.first_sequence, extras.deadline_from, extras.redrive_depth) = (0, 0, 0);
             (extras.shared, extras.outside_order) = (false, false);
             (extras.unique, extras.yielded_unique) = (self.spec.unique_or_yielded().cloned(), None);
             extras.set_payload_sequence(self.payload_sequence(), level);

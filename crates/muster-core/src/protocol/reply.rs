@@ -565,6 +565,9 @@ pub enum Event {
     /// An enqueue was merged into the job that holds its unique key. The row is written to the history, so that a retry
     /// of the enqueue is recognised.
     CallMerged(Arc<JobRow>),
+    /// A job with a unique key has received its payload from a descendant of a redrive, so the payload may be older
+    /// than that of an earlier job with the key.
+    OlderPayload(Arc<JobSpec>),
     /// A record was accepted. The row is written to the history.
     RecordWritten(Arc<JobRow>),
     /// A schedule decided what happens for one or more of its scheduled times (ticks), for example that a job is

@@ -45,6 +45,7 @@ impl Continuation {
             }
         }
         self.set_payload_of(spec);
+        spec.count_continuation();
     }
 
     fn set_payload_of(&self, spec: &mut JobSpec) {

@@ -86,6 +86,7 @@ impl Core {
             ..hook.clone()
         };
         self.inherit_replay_mark(&row.spec, &mut hook);
+        hook.inherit_payload_age(&row.spec, self.level());
         let extras = hook.extras.get_or_insert_default();
         extras.parent = Some(row.spec.id);
         extras.steps = vec![Step {

@@ -267,7 +267,8 @@ impl Core {
         own.payload.clone_from(&spec.payload);
         own.set_blob(None);
         if let Some(sequence) = payload_sequence {
-            own.extras.get_or_insert_default().payload_sequence = sequence;
+            let extras = own.extras.get_or_insert_default();
+            (extras.payload_sequence, extras.redrive_depth) = (sequence, spec.redrive_depth());
         }
         if let Some(hook) = spec.on_failure() {
             own.extras.get_or_insert_default().on_failure = Some(Box::new(hook.clone()));
@@ -309,6 +310,7 @@ impl Core {
         self.lane_changed(id, lane, other, waited);
         self.mark_job(number);
         self.note_changed(tenant, number, fingerprint, previous);
+        self.report_older_payload(number);
         self.share_with(id, &spec);
         self.remember_merged(tenant, spec, fingerprint, id);
         self.take_enqueue_token(tenant);

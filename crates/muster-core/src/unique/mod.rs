@@ -6,6 +6,7 @@
 
 mod apply;
 mod check;
+mod older_payload;
 mod replays;
 mod row;
 #[cfg(test)]
@@ -14,6 +15,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 pub(crate) use apply::UniqueDecision;
+pub use older_payload::OLDER_PAYLOAD_TAG;
 pub use row::{OnConflict, Unique, UniqueRow, Until};
 
 use crate::collections::refs::{JobRef, TenantRef};

@@ -142,6 +142,7 @@ pub(super) fn event_effects(effects: &mut Vec<Effect>, rows: &Rows<'_>, event: &
         | Event::SessionOpened { .. }
         | Event::LimitClosed { .. }
         | Event::OrderHeld { .. }
+        | Event::OlderPayload(_)
         | Event::AttemptDiscarded { .. }
         | Event::NodeChanged { .. }
         | Event::MembershipChange

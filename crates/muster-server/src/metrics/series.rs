@@ -30,6 +30,10 @@ const COUNTERS: &[(&str, &str)] = &[
     ("muster_jobs_enqueued_total", "Accepted jobs, excluding duplicates."),
     ("muster_lease_lost_total", "Revoked leases."),
     (
+        "muster_older_payload_total",
+        "Payloads that descendants of redrives supplied for a unique key.",
+    ),
+    (
         "muster_order_held_total",
         "Times that a dead job blocked an ordering key.",
     ),

@@ -88,15 +88,11 @@ impl Api {
         );
         check_size("jobs", &request.jobs)?;
         self.linearize(caller.deadline).await?;
-        let parent = self.raft().read(|core| core.resident_job(job));
-        let holds =
-            parent.filter(|row| row.spec.tenant == caller.tenant && row.lease.is_some_and(|own| own.id == lease));
-        let Some(batch) = holds
-            .ok_or(Error::LeaseLost { job, lease })?
-            .spec
-            .batch()
-            .map(|place| place.batch)
-        else {
+        let (parent, level) = self.raft().read(|core| (core.resident_job(job), core.level()));
+        let parent = parent
+            .filter(|row| row.spec.tenant == caller.tenant && row.lease.is_some_and(|own| own.id == lease))
+            .ok_or(Error::LeaseLost { job, lease })?;
+        let Some(batch) = parent.spec.batch().map(|place| place.batch) else {
             return Err(Violation::new(
                 Reason::OutOfRange,
                 "job_id",
@@ -116,6 +112,7 @@ impl Api {
         let adopt = |_, spec: &mut JobSpec| {
             spec.origin = Origin::Parent;
             spec.extras.get_or_insert_default().parent = Some(job);
+            spec.inherit_payload_age(&parent.spec, level);
             spec.put_in_batch(batch, Entrance::Attempt(lease));
         };
         let outcomes = self

@@ -66,6 +66,7 @@ fn spec() -> JobSpec {
         function: Some(Box::new(function())),
         payload_sequence: 17 << 24,
         yielded_unique: samples::spec_with_extras().unique().cloned().map(Box::new),
+        redrive_depth: 3,
         ..JobExtras::default()
     };
     JobSpec {
