@@ -290,7 +290,8 @@ features! {
         /// A child that a redriven parent starts again inherits the steps of the earlier child. A cancelled job starts a
         /// child again even if the child was cancelled first.
         RedriveKeepsChildSteps,
-        /// A redrive or replay records the age of its payload, and remembers a unique key that it runs without.
+        /// A redrive or replay records the age of its payload, and remembers a unique key that it runs without. The
+        /// descendants of a redrive record their distance from it.
         RedriveKeepsUniqueKey,
         /// A bulk redrive records warnings about the state that it could not restore.
         RedriveWarnings,

@@ -53,8 +53,9 @@ pub struct NodeHub {
 /// A separate limit for each warning that the leader logs, so that a frequent warning does not suppress another.
 #[derive(Debug, Default)]
 struct WarningLimits {
-    held_order: Mutex<WarningLimit>,
-    older_payload: Mutex<WarningLimit>,
+    held_order: Mutex<WarningLimit<1>>,
+    /// This limit is high, because the log is the only record of a job that has left the history.
+    older_payload: Mutex<WarningLimit<1_000>>,
 }
 
 impl NodeHub {
@@ -276,8 +277,8 @@ fn count(events: &[Event], now: Timestamp, warnings: &WarningLimits) {
                     let key = spec.unique().map(|unique| &*unique.key);
                     tracing::warn!(
                         job = %spec.id, tenant = %spec.tenant, kind = %spec.kind, key, suppressed,
-                        "a job with a unique key received its payload from a redriven job, and may replace or follow \
-                         a newer payload (`muster job list --tag {OLDER_PAYLOAD_TAG}` lists all such jobs)"
+                        "a job with a unique key received its payload from a descendant of a redrive, and may replace \
+                         or follow a newer payload (`muster job list --tag {OLDER_PAYLOAD_TAG}` lists such jobs)"
                     );
                 }
                 counts.older_payloads += 1;

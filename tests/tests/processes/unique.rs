@@ -194,9 +194,16 @@ async fn payloads_from_the_children_of_a_redrive_are_tagged_logged_and_counted()
         metrics.contains("muster_older_payload_total 2\n").then_some(())
     })
     .await;
-    eventually("the leader has logged the first job", LONG, || async {
-        let is_warning = |line: &str| line.contains("muster-older-payload") && line.contains(&waiting[1].to_string());
-        cluster.log(leader).lines().any(is_warning).then_some(())
+    eventually("the leader has logged both jobs", LONG, || async {
+        let log = cluster.log(leader);
+        let warnings: String = log
+            .lines()
+            .filter(|line| line.contains("muster-older-payload"))
+            .collect();
+        waiting
+            .iter()
+            .all(|id| warnings.contains(&id.to_string()))
+            .then_some(())
     })
     .await;
 

@@ -267,6 +267,9 @@ impl Core {
             ]
             .map(|(key, value)| (key.into(), value.into())),
         );
+        if counts.retried > 0 {
+            spec.descend_from_redrive(0, self.level());
+        }
         let parent = row.parent().and_then(|parent| self.batch(row.tenant, parent));
         if let Some(parent) = parent.filter(|parent| !parent.cancelled) {
             spec.put_in_batch(parent.id, Entrance::Inside);

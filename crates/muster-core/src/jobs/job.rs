@@ -19,7 +19,7 @@ use crate::sqs::SqsMessage;
 use crate::step::{FunctionState, Step};
 use crate::suspect::Suspect;
 use crate::tenants::limit::JobLimits;
-use crate::unique::Unique;
+use crate::unique::{OLDER_PAYLOAD_TAG, Unique};
 use crate::workflow::WorkflowJob;
 
 /// The state of a job. `docs/guides/job-lifecycle.md` shows the transitions.
@@ -402,7 +402,7 @@ impl From<Unique> for JobExtras {
 const CORRELATION: &str = "correlation_id";
 /// The metadata key that holds a job's comma-separated tags.
 pub const TAGS: &str = "tags";
-/// The maximum number of a job's tags that are searchable.
+/// The maximum number of the tags in a job's metadata that are searchable.
 pub const TAGS_MAX: usize = 16;
 
 impl JobSpec {
@@ -435,7 +435,9 @@ impl JobSpec {
     /// Returns the job's searchable tags.
     pub fn tags(&self) -> impl Iterator<Item = &str> {
         let tags = self.metadata_value(TAGS).unwrap_or_default().split(',').map(str::trim);
-        tags.filter(|tag| !tag.is_empty()).take(TAGS_MAX)
+        let added = self.may_have_older_payload().then_some(OLDER_PAYLOAD_TAG);
+        let own = tags.filter(|tag| !tag.is_empty()).take(TAGS_MAX);
+        own.filter(move |tag| Some(*tag) != added).chain(added)
     }
 
     pub(crate) fn metadata_value(&self, wanted: &str) -> Option<&str> {

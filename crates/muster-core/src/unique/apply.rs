@@ -266,10 +266,9 @@ impl Core {
         let own = Arc::make_mut(&mut job.spec);
         own.payload.clone_from(&spec.payload);
         own.set_blob(None);
-        if let Some(sequence) = payload_sequence {
-            let extras = own.extras.get_or_insert_default();
-            (extras.payload_sequence, extras.redrive_depth) = (sequence, spec.redrive_depth());
-        }
+        let extras = own.extras.get_or_insert_default();
+        extras.payload_sequence = payload_sequence.unwrap_or(extras.payload_sequence);
+        extras.redrive_depth = spec.redrive_depth();
         if let Some(hook) = spec.on_failure() {
             own.extras.get_or_insert_default().on_failure = Some(Box::new(hook.clone()));
         }

@@ -7,32 +7,34 @@ use std::sync::Arc;
 
 use crate::collections::refs::JobRef;
 use crate::core::Core;
-use crate::jobs::job::{JobSpec, Origin, TAGS, TAGS_MAX};
+use crate::jobs::job::{JobSpec, Origin};
 use crate::jobs::lineage::UNKNOWN_SEQUENCE;
 use crate::level::Feature;
 use crate::protocol::reply::Event;
 
-/// The tag of a job with a unique key whose payload was supplied by a descendant of a redrive.
+/// The tag of a job with a unique key whose payload was supplied by a descendant of a redrive. It is not stored in the
+/// job's metadata, where it would count towards the limits and be copied by handlers.
 pub const OLDER_PAYLOAD_TAG: &str = "muster-older-payload";
 
 /// The greatest [`crate::JobExtras::redrive_depth`] that is reported. Without a limit, a job that reschedules itself
 /// would be reported forever after one redrive.
-const DEPTH_MAX: u8 = 10;
+const DEPTH_MAX: u8 = 100;
 
 impl JobSpec {
-    /// If `parent` is a redrive or descends from one, records that the age of this child's or hook's payload is unknown,
-    /// and tags a child with a unique key. `level` is the cluster's feature level.
+    /// Records that this child or hook descends from a redrive, if `parent` is one or descends from one. `level` is the
+    /// cluster's feature level.
     pub fn inherit_payload_age(&mut self, parent: &Self, level: u32) {
-        if !parent.is_redrive_or_descendant() || !Feature::RedriveKeepsUniqueKey.is_active_at(level) {
-            return;
+        if parent.is_redrive_or_descendant() {
+            self.descend_from_redrive(parent.redrive_depth(), level);
         }
-        let extras = self.extras.get_or_insert_default();
-        extras.payload_sequence = UNKNOWN_SEQUENCE;
-        extras.redrive_depth = parent.redrive_depth().saturating_add(1);
-        if self.may_have_older_payload() && self.tags().count() < TAGS_MAX {
-            let own = self.tags().filter(|tag| *tag != OLDER_PAYLOAD_TAG);
-            let tags: Vec<&str> = own.chain([OLDER_PAYLOAD_TAG]).collect();
-            self.add_metadata([(TAGS.into(), tags.join(",").into())]);
+    }
+
+    /// Records that the age of this job's payload is unknown, because it descends from a redrive through a job at
+    /// `parent_depth`.
+    pub(crate) fn descend_from_redrive(&mut self, parent_depth: u8, level: u32) {
+        if Feature::RedriveKeepsUniqueKey.is_active_at(level) {
+            let extras = self.extras.get_or_insert_default();
+            (extras.payload_sequence, extras.redrive_depth) = (UNKNOWN_SEQUENCE, parent_depth.saturating_add(1));
         }
     }
 
@@ -51,8 +53,9 @@ impl JobSpec {
         self.origin == Origin::Redrive || self.has_unknown_age()
     }
 
-    fn may_have_older_payload(&self) -> bool {
-        self.unique().is_some() && (1..=DEPTH_MAX).contains(&self.redrive_depth())
+    /// Returns whether the job has [`OLDER_PAYLOAD_TAG`].
+    pub fn may_have_older_payload(&self) -> bool {
+        self.unique().is_some() && self.has_unknown_age() && (1..=DEPTH_MAX).contains(&self.redrive_depth())
     }
 }
 
@@ -257,18 +260,68 @@ mod tests {
     }
 
     #[test]
-    fn tag_is_added_once_and_only_within_the_limit() {
-        let full = vec!["own"; TAGS_MAX].join(",");
-        for (own, expected) in [
-            ("vip", "vip,muster-older-payload"),
-            ("muster-older-payload,vip", "vip,muster-older-payload"),
-            (&full, &full),
-        ] {
+    fn child_of_a_replay_replaces_a_reported_payload_without_a_report() {
+        let mut bed = Harness::at_level(LEVEL_MAX);
+        bed.open(1, 9);
+        bed.enqueue(job(1));
+        bed.end(1, succeeded());
+        let (original, from) = (bed.ended(1), JobId(1));
+        for id in [2, 3] {
+            let spec = Box::new(original.replayed(JobId(id), 1, u64::MAX, LEVEL_MAX));
+            bed.one(Command::Redrive { from, spec, by: 0 });
+        }
+        bed.end(2, failed(false, 0));
+        bed.redrive(&bed.ended(2), 4);
+        for (parent, expected) in [(4, &[JobId(14)][..]), (3, &[])] {
+            bed.end(
+                parent,
+                with_children(vec![call(10 + parent, (Some(OnConflict::Replace), true))]),
+            );
+            assert_eq!(reported(&bed), expected);
+        }
+        assert_eq!(bed.row(14).spec.payload.data, "13");
+    }
+
+    #[test]
+    fn callback_of_a_retried_batch_descends_from_a_redrive() {
+        for (level, is_retried) in [(LEVEL_MAX, true), (LEVEL_MAX, false), (FOURTH_RELEASE, true)] {
+            let (mut bed, id, tenant) = (Harness::at_level(level), JobId(9), Name::from("default"));
+            let batch = NewBatch {
+                tenant: tenant.clone(),
+                id,
+                name: "edits".into(),
+                parent: None,
+                occasions: vec![Occasion::Success],
+                callbacks: vec![job(0)],
+            };
+            let (mut member, mut last) = (job(1), 1);
+            member.put_in_batch(id, Entrance::Outside);
+            bed.open(1, 9);
+            bed.one(BatchCommand::Open(batch).into());
+            bed.enqueue(member);
+            bed.one(BatchCommand::Seal { tenant, id }.into());
+            if is_retried {
+                bed.end(1, failed(false, 0));
+                last = JobId(1).redriven().0;
+                bed.redrive(&bed.ended(1), last);
+            }
+            bed.end(last, succeeded());
+            let child = call(3, (Some(OnConflict::Replace), true));
+            bed.end(bed.made()[0].id.0, with_children(vec![child]));
+            assert_eq!(!reported(&bed).is_empty(), is_retried && level == LEVEL_MAX);
+        }
+    }
+
+    #[test]
+    fn tag_is_added_once_to_any_number_of_tags_and_leaves_the_metadata_unchanged() {
+        let full = vec!["own"; TAGS_MAX];
+        for (own, others) in [(vec![OLDER_PAYLOAD_TAG, "vip"], vec!["vip"]), (full.clone(), full)] {
             let (mut bed, mut child) = (with_redrive(LEVEL_MAX), call(3, (Some(OnConflict::Replace), true)));
-            child.add_metadata([(TAGS.into(), own.into())]);
-            bed.end(2, with_children(vec![child]));
-            assert_eq!(reported(&bed), [JobId(3)]);
-            assert_eq!(bed.row(3).spec.metadata_value(TAGS), Some(expected));
+            child.add_metadata([(TAGS.into(), own.join(",").into())]);
+            bed.end(2, with_children(vec![child.clone()]));
+            let spec = bed.row(3).spec;
+            assert!(spec.tags().eq(others.into_iter().chain([OLDER_PAYLOAD_TAG])));
+            assert_eq!(spec.metadata, child.metadata);
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use muster_core::{
     Encoding, JobError, JobId, JobRow, JobSpec, JobState, Name, OrderingPolicy, Origin, ParentEnd, Payload, Priority,
-    Returned,
+    Returned, TAGS,
 };
 use muster_proto::v1;
 
@@ -85,6 +85,14 @@ pub(super) fn metadata_with_attributes(spec: &JobSpec) -> HashMap<String, String
     metadata
 }
 
+/// Adds the tag that the cluster has given a job, if any, to its metadata, from which some clients read the tags.
+fn with_added_tag(mut metadata: HashMap<String, String>, spec: &JobSpec) -> HashMap<String, String> {
+    if spec.may_have_older_payload() {
+        metadata.insert(TAGS.to_owned(), spec.tags().collect::<Vec<_>>().join(","));
+    }
+    metadata
+}
+
 /// Converts a job to protobuf, including its payload, result and attempts.
 pub(crate) fn job(row: &JobRow) -> v1::Job {
     v1::Job {
@@ -93,7 +101,7 @@ pub(crate) fn job(row: &JobRow) -> v1::Job {
             ..payload(&row.spec.payload)
         }),
         result: row.result.clone(),
-        metadata: metadata_with_attributes(&row.spec),
+        metadata: with_added_tag(metadata_with_attributes(&row.spec), &row.spec),
         attempt_history: attempts::ended(row),
         attempts_left_out: row.past.left_out,
         steps: steps::function_results(if steps::has_results(row) { &row.steps } else { &[] }),
@@ -153,7 +161,7 @@ pub(crate) fn job_without_data(row: &JobRow) -> v1::Job {
         result: bytes::Bytes::new(),
         redriven_from: row.redriven_from.map_or_default(|id| id.to_string()),
         idempotency_key: spec.idempotency_key.as_deref().unwrap_or_default().to_owned(),
-        metadata: pairs(&spec.metadata),
+        metadata: with_added_tag(pairs(&spec.metadata), spec),
         changed_index: row.changed_index,
         limit_keys: options::limit_keys(spec),
         cost: spec.options.limits.cost,

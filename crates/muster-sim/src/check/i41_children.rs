@@ -1,5 +1,5 @@
 //! I41: child jobs join their parent's batch in the entry in which the parent succeeds. None is accepted if the parent
-//! does not succeed or its batch is cancelled. Checked against the log. In test runs, children have no keys, and
+//! does not succeed or its batch is cancelled. Checked against the log. In test runs, children share no keys, and
 //! name a batch only if it does not exist. Children are rejected only for such a batch, a quota or lack of memory.
 
 use std::collections::{BTreeMap, HashMap, HashSet};

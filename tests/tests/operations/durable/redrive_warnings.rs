@@ -326,3 +326,36 @@ async fn undo_reports_a_child_that_loses_its_position() {
     muster_json(&node, "job cancel --queue default").await;
     assert_eq!(warnings(&node, UNDO).await, ["CHILD_REORDERED 1"]);
 }
+
+/// Redrives a new dead job, whose handler then enqueues `child`.
+async fn enqueue_from_redrive(node: &Node, child: Value) {
+    let dead = Run::begin(node, "edit").await;
+    dead.die(&[]).await;
+    redrive(node, json!({ "id": dead.id() })).await;
+    let succeeded = json!({ "succeeded": { "children": [child] } });
+    Run::next(node, "edit").await.report(succeeded).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn older_payload_tag_is_listed_but_reaches_no_handler_or_copy() {
+    let (server, node) = start().await;
+    enqueue_from_redrive(
+        &node,
+        json!({ "kind": "index", "unique": { "key": "a" }, "tags": ["vip"] }),
+    )
+    .await;
+    let tagged = Run::next(&node, "index").await;
+    assert_eq!(tagged.job["metadata"]["tags"], "vip");
+    tagged.die(&[]).await;
+    advance(&server, MINUTE).await;
+    node.call("ReplayService/CopyJob", json!({ "id": tagged.id() })).await;
+    redrive(&node, json!({ "id": tagged.id() })).await;
+    let listed = muster_json(&node, "job list --tag muster-older-payload").await;
+    assert_eq!(column(&listed, "id"), [tagged.id()]);
+    for job in [
+        &listed[0],
+        &muster_json(&node, &format!("job get {}", tagged.id())).await,
+    ] {
+        assert_eq!(job["tags"], json!(["vip", "muster-older-payload"]));
+    }
+}

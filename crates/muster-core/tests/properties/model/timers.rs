@@ -204,7 +204,10 @@ impl Model {
         job.lease = None;
         if state == Cancelled {
             let extras = job.spec.extras.as_ref();
-            let next = extras.and_then(|extras| extras.on_cancel.as_deref().cloned());
+            let mut next = extras.and_then(|extras| extras.on_cancel.as_deref().cloned());
+            if let Some(next) = &mut next {
+                next.inherit_payload_age(&job.spec, self.level);
+            }
             self.followers.extend(next);
         }
         self.leave_order(at, state);
