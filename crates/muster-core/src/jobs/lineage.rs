@@ -102,9 +102,14 @@ impl JobSpec {
         self.stored_payload_sequence() == UNKNOWN_SEQUENCE
     }
 
+    /// Returns a sequence number above that of every job that existed when this redrive or replay was built.
+    fn sequence_when_built(&self) -> u64 {
+        self.history_searched.saturating_add(1) << SEQUENCE_POSITION_BITS
+    }
+
     /// Records that the payload of this redrive or replay is newer than every job that existed when it was built.
     pub fn mark_payload_as_new(&mut self, level: u32) {
-        let sequence = self.history_searched.saturating_add(1) << SEQUENCE_POSITION_BITS;
+        let sequence = self.sequence_when_built();
         if let Some(extras) = &mut self.extras {
             extras.set_payload_sequence(Some(sequence), level);
         }
@@ -164,6 +169,16 @@ impl JobRow {
             0 => (self.redriven_from.is_none() && !self.spec.is_replay()).then_some(self.sequence),
             UNKNOWN_SEQUENCE => None,
             stored => Some(stored),
+        }
+    }
+
+    /// Returns the sequence number above which other jobs count as newer if [`Self::payload_sequence`] is unknown. It is
+    /// the job's position, unless a descendant of a redrive has replaced the payload of a job that inherited its position.
+    pub fn payload_sequence_max(&self) -> u64 {
+        if self.spec.has_unknown_age() && self.spec.first_sequence() != 0 {
+            self.spec.sequence_when_built().saturating_sub(1)
+        } else {
+            self.first_sequence()
         }
     }
 

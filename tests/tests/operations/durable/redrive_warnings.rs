@@ -337,6 +337,42 @@ async fn enqueue_from_redrive(node: &Node, child: Value) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn payload_that_a_child_supplied_to_an_ordered_redrive_is_not_skipped() {
+    let (server, node) = start().await;
+    let unique = json!({ "key": "a", "onConflict": "ON_CONFLICT_REPLACE" });
+    let job = json!({ "kind": "index", "unique": unique, "orderingKey": "a" });
+    node.enqueue([job.clone()]).await;
+    let first = Run::next(&node, "index").await;
+    first.die(&[]).await;
+    index(&node, "a", None).await;
+    redrive(&node, json!({ "id": first.id() })).await;
+    enqueue_from_redrive(&node, job).await;
+    Run::next(&node, "index").await.die(&[]).await;
+    advance(&server, MINUTE).await;
+    let output = muster_json(&node, "job redrive --kind index --skip-superseded").await;
+    assert_eq!(output["redriven"], 1, "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn undo_restores_the_job_behind_an_ordered_redrive_of_unknown_age() {
+    let (server, node) = start().await;
+    let unique = json!({ "key": "a", "onConflict": "ON_CONFLICT_REPLACE" });
+    let job = json!({ "kind": "index", "unique": unique, "orderingKey": "a" });
+    enqueue_from_redrive(&node, job.clone()).await;
+    let child = Run::next(&node, "index").await;
+    child.die(&[]).await;
+    redrive(&node, json!({ "id": child.id() })).await;
+    let older = Run::next(&node, "index").await;
+    let newer = node.enqueue([job]).await.remove(0);
+    muster_json(&node, "job cancel --kind index").await;
+    older.report(json!({ "cancelled": {} })).await;
+    advance(&server, MINUTE).await;
+    muster_json(&node, UNDO).await;
+    let restored = Run::next(&node, "index").await;
+    assert_eq!(node.job(&newer).await["redrivenAs"], restored.id());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn older_payload_tag_is_listed_but_reaches_no_handler_or_copy() {
     let (server, node) = start().await;
     enqueue_from_redrive(

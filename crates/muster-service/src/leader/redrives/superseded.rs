@@ -37,13 +37,12 @@ pub(super) fn key_of(job: &JobRow) -> Option<Key> {
 /// With `skip_superseded`, a job is as old as its payload. A bulk replay compares the jobs' positions instead, and ranks
 /// earlier replays below all other jobs.
 pub(super) fn recency_of(job: &JobRow, redrive: &Redrive) -> RangeInclusive<Recency> {
-    let position = Recency::from(job.first_sequence());
     let known = if redrive.skip_superseded {
         job.payload_sequence().map(Recency::from)
     } else {
-        Some(Recency::from(!job.spec.is_replay()) << 64 | position)
+        Some(Recency::from(!job.spec.is_replay()) << 64 | Recency::from(job.first_sequence()))
     };
-    known.unwrap_or(0)..=known.unwrap_or(position)
+    known.unwrap_or(0)..=known.unwrap_or_else(|| job.payload_sequence_max().into())
 }
 
 /// The newest job found so far for each of a fixed set of unique keys.
