@@ -85,9 +85,11 @@ impl Job {
             return None;
         }
         let allowed = self.done.0..=self.done.1;
+        // A stale report can be the first to show that the progress was dropped when the last attempt ended.
+        let last_shown = self.shown.last().map_or(0, |(index, _)| *index);
+        let was_dropped = done == 0 && self.held.is_none() && self.drops.last().is_some_and(|at| *at >= last_shown);
         self.done.0 = done;
         self.shown.push((index, done));
-        let was_dropped = done == 0 && self.drops.last() == Some(&index);
         (!allowed.contains(&done) && !was_dropped).then(|| format!("shows a progress of {done}, not of {allowed:?}"))
     }
 
@@ -266,5 +268,19 @@ mod tests {
             after(history, vec![note(FENCE, 1, 6), shows(5)]);
         });
         accept(super::check, &|history| after(history, again(5, vec![(1, 1)])));
+    }
+
+    #[test]
+    fn progress_can_be_dropped_only_between_attempts() {
+        for (held, dropped_at, is_valid) in [(None, 21, true), (None, 19, false), (Some(FENCE), 21, false)] {
+            let mut job = super::Job {
+                held,
+                done: (5, 5),
+                shown: vec![(20, 5)],
+                drops: vec![dropped_at],
+                ..super::Job::default()
+            };
+            assert_eq!(job.show(25, 0).is_none(), is_valid, "{held:?} {dropped_at}");
+        }
     }
 }
