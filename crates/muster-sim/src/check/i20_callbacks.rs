@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use crate::check::Findings;
-use crate::facts::{Facts, Fast};
+use crate::facts::{End, Facts, Fast, Line};
 use crate::history::{AcceptedJob, BatchEffect, Effect, Id, JobState, Occasion, OperationKind, Origin};
 
 #[derive(Debug, Default)]
@@ -55,8 +55,8 @@ impl Batch {
 struct Batches {
     all: BTreeMap<Id, Batch>,
     of_job: HashMap<Id, Id, Fast>,
-    /// The last log index at which the id of a finished, and therefore sealed, batch was reused.
-    reused_at: HashMap<Id, u64, Fast>,
+    /// The last log index and history line at which the id of a finished, and therefore sealed, batch was reused.
+    reused_at: HashMap<Id, (u64, Line), Fast>,
     /// The batches that the current entry changed.
     touched: BTreeSet<Id>,
 }
@@ -74,7 +74,7 @@ impl Batches {
         }
     }
 
-    fn follow(&mut self, index: u64, id: Id, what: &BatchEffect) {
+    fn follow(&mut self, at: (u64, Line), id: Id, what: &BatchEffect) {
         match what {
             // The id of a finished batch can be used again after the batch has expired.
             BatchEffect::Opened { parent, occasions }
@@ -83,7 +83,7 @@ impl Batches {
                 let mut chain = parent.map_or_default(|parent| self.of(parent).chain.clone());
                 chain.push(id);
                 if self.all.get(&id).is_some_and(|old| old.sealed) {
-                    self.reused_at.insert(id, index);
+                    self.reused_at.insert(id, at);
                 }
                 self.all.insert(
                     id,
@@ -109,9 +109,12 @@ impl Batches {
     }
 
     /// Returns whether the log sealed the batch `id`, as a client's acknowledged `SealBatch` call requires. `index` is
-    /// the log index in the response, or `None` if the client did not record it.
-    fn has_seal(&self, id: Id, index: Option<u64>) -> bool {
-        let preceded = |reuse: &u64| index.is_none_or(|index| index <= *reuse);
+    /// the log index in the response, or `None` if the client did not record it. A retry receives the response to the
+    /// call's first attempt, which was made at the line `first_attempt`.
+    fn has_seal(&self, id: Id, index: Option<u64>, first_attempt: Option<Line>) -> bool {
+        let preceded = |&(reuse, line): &(u64, Line)| {
+            index.is_none_or(|index| index <= reuse) || first_attempt.is_some_and(|first| first < line)
+        };
         self.all.get(&id).is_some_and(|batch| batch.sealed) || self.reused_at.get(&id).is_some_and(preceded)
     }
 
@@ -150,7 +153,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         let mut accepted: HashSet<Id, Fast> = HashSet::default();
         for effect in &entry.effects {
             match effect {
-                Effect::Batch(id, what) => batches.follow(*index, *id, what),
+                Effect::Batch(id, what) => batches.follow((*index, entry.line), *id, what),
                 Effect::Accepted(job) => {
                     accepted.insert(job.job);
                     if let Some(id) = job.batch
@@ -187,9 +190,25 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
             }
         }
     }
-    for (id, call) in facts.acknowledged_calls(OperationKind::SealBatch) {
+    check_seals(facts, &batches, findings);
+}
+
+fn check_seals(facts: &Facts, batches: &Batches, findings: &mut Findings) {
+    let mut first_attempts = BTreeMap::new();
+    for (id, call) in facts.calls_of(OperationKind::SealBatch) {
+        if call.end == End::Unknown {
+            first_attempts.entry((call.process, id)).or_insert(call.invoked.line);
+            continue;
+        }
+        let first_attempt = first_attempts.remove(&(call.process, id));
+        if call.end == End::Fail {
+            continue;
+        }
         findings.count_checked(1);
-        if !id.parse().is_ok_and(|id| batches.has_seal(id, call.index)) {
+        if !id
+            .parse()
+            .is_ok_and(|id| batches.has_seal(id, call.index, first_attempt))
+        {
             findings.add_violation([call.invoked.line], || {
                 format!("the seal of batch {id} was acknowledged and is not in the log")
             });
@@ -241,6 +260,14 @@ mod tests {
         history.extend(seal);
     }
 
+    fn timed_out_seal() -> [Record; 2] {
+        let mut seal = other(OperationKind::SealBatch, &OUTER.to_string());
+        if let [Record::Invoke(invoke), Record::Complete(complete)] = &mut seal {
+            (invoke.call, complete.call, complete.outcome) = (0, 0, Outcome::Info("timeout".into()));
+        }
+        seal
+    }
+
     #[test]
     fn rejects_invalid_histories() {
         let then = |history: &mut Vec<Record>, effect| {
@@ -263,6 +290,11 @@ mod tests {
                 },
                 &|history| history.extend(other(OperationKind::SealBatch, &OUTER.to_string())),
                 &|history| reuses_id(history, 22),
+                &|history| {
+                    reuses_id(history, 22);
+                    let retry = history.len() - 2;
+                    history.splice(retry..retry, timed_out_seal());
+                },
             ],
         );
     }
@@ -277,5 +309,9 @@ mod tests {
         });
         accept(super::check, &|history| ends(history, &[OUTER], Succeeded, &[]));
         accept(super::check, &|history| reuses_id(history, 20));
+        accept(super::check, &|history| {
+            history.extend(timed_out_seal());
+            reuses_id(history, 22);
+        });
     }
 }

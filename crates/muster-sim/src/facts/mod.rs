@@ -173,14 +173,14 @@ impl Facts {
 
     /// Returns the target, such as an event id, and the history line of each acknowledged client call of this kind.
     pub fn acknowledged(&self, kind: OperationKind) -> impl Iterator<Item = (&Name, Line)> {
-        let calls = self.acknowledged_calls(kind);
+        let calls = self.calls_of(kind).filter(|(_, call)| call.end == End::Ok);
         calls.map(|(what, call)| (what, call.invoked.line))
     }
 
-    /// Returns the acknowledged client calls of this kind, each with the name of its target, such as a batch id.
-    pub fn acknowledged_calls(&self, kind: OperationKind) -> impl Iterator<Item = (&Name, &Call)> {
+    /// Returns the client calls of this kind in order, each with the name of its target, such as a batch id.
+    pub fn calls_of(&self, kind: OperationKind) -> impl Iterator<Item = (&Name, &Call)> {
         let calls = self.others.iter().map(|(call, what)| (what, self.call(*call)));
-        calls.filter(move |(_, call)| (call.kind, call.end) == (kind, End::Ok))
+        calls.filter(move |(_, call)| call.kind == kind)
     }
 
     /// Returns the jobs whose payload a later enqueue replaced. A replacement resets the attempts and time limits,
