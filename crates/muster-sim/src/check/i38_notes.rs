@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn progress_can_be_dropped_only_between_attempts() {
-        for (held, dropped_at, is_valid) in [(None, 21, true), (None, 19, false), (Some(FENCE), 21, false)] {
+        for (held, dropped_at, is_valid) in [(None, 20, true), (None, 19, false), (Some(FENCE), 21, false)] {
             let mut job = super::Job {
                 held,
                 done: (5, 5),
