@@ -148,6 +148,8 @@ pub(crate) struct Entry {
     pub(crate) granted: u32,
     /// The total `load_size` of the large jobs among them.
     pub(crate) large_leased_bytes: u64,
+    /// The number of turns that shared limiters have given to queued tenants in this log entry.
+    pub(crate) turns: u32,
     /// The number of granted leases at which the data of the next jobs to start is again prefetched into the CPU cache.
     pub(crate) prefetched: u32,
     /// The number of jobs that finished in this entry.

@@ -39,6 +39,7 @@ impl Core {
             self.recheck_gathers();
             let is_idle = self.dispatch.pending.is_empty() && !self.dispatch.gates.has_due_limiter();
             if is_idle || self.entry.granted >= GRANTS_MAX || is_paused {
+                self.postpone_turns();
                 return;
             }
             let mut hot = std::mem::take(&mut self.dispatch.pending);

@@ -169,7 +169,7 @@ impl Core {
         })
     }
 
-    /// Queues the tenants for which slots are being reserved at the shared limits that no longer admit their jobs, which
+    /// Queues the tenants for which slots are being reserved at the shared limits that have no start left for them, which
     /// makes those reservations futile.
     #[cold]
     fn queue_gathers_at_shared_limits(&mut self) {
@@ -180,6 +180,7 @@ impl Core {
             loop {
                 self.recheck_gather(class);
                 let mut lanes: Vec<LaneRef> = self.gather_lanes(class).collect();
+                lanes.retain(|lane| self.has_exhausted_shared_limit(*lane));
                 lanes.sort_by_key(|lane| self.dispatch.lanes[*lane].head);
                 if !lanes.into_iter().any(|lane| self.join_queue_if_scarce(lane, None)) {
                     break;

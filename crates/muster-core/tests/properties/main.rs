@@ -16,6 +16,7 @@ mod ideal;
 mod isolation;
 mod mixed;
 mod model;
+mod overlapping_limits;
 mod plain;
 mod priority;
 mod resolve;

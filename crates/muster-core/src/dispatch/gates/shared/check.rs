@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Rank;
 use super::reserve::Reservations;
+use super::serve::TURNS_MAX;
 use crate::check::{holds, same};
 use crate::collections::refs::GateRef;
 use crate::core::Core;
@@ -11,6 +12,9 @@ use crate::storage::row::SharedOrder;
 
 impl Core {
     pub(in crate::dispatch) fn check_shared_limits(&self) -> Result<(), String> {
+        holds(self.entry.turns < TURNS_MAX, || {
+            "the shared limiters have not come to rest".into()
+        })?;
         let gates = &self.dispatch.gates;
         for (_, lane) in self.dispatch.lanes.iter() {
             let linked = lane

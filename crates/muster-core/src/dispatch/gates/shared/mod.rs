@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::reserve::{Entry, Reservations};
 use super::gate::GateKey;
 use crate::collections::refs::{GateRef, Position, RouteRef, TenantRef};
+use crate::protocol::ids::LogIndex;
 use crate::storage::row::SharedOrder;
 
 /// A shared limit that applies to the jobs of a lane.
@@ -45,6 +46,9 @@ pub(crate) struct Sharing {
     pub(super) order: SharedOrder,
     /// The limiter of a member.
     pub(crate) limiter: GateRef,
+    /// The log entry in which a member last had a turn, unless it has started a job under this limiter since then. This
+    /// matters only during that entry, so it is not stored.
+    unused_turn_at: Option<LogIndex>,
     /// The sort keys under which a member is queued.
     ranks: Option<[Rank; 2]>,
     /// The queued members of a limiter, in both orders.
@@ -61,6 +65,7 @@ impl Sharing {
         Self {
             order: SharedOrder::INITIAL,
             limiter: GateRef::FIRST,
+            unused_turn_at: None,
             ranks: None,
             queue: [BTreeSet::new(), BTreeSet::new()],
             entry: None,

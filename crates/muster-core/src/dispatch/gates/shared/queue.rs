@@ -37,11 +37,34 @@ impl Core {
     }
 
     /// Returns how many of a tenant's jobs a shared limit admits now.
+    ///
+    /// Saving tokens for the next tenant does not exclude one that has just had its turn. That tenant would rejoin the
+    /// queue at its head and get the same turn again, without end.
     pub(super) fn starts_admitted(&self, limit: SharedLimit) -> u64 {
         let (limiter, member) = (&self.dispatch.gates[limit.limiter], &self.dispatch.gates[limit.member]);
+        let has_turn = member.has_reservation() || member.sharing().unused_turn_at == Some(self.entry.index);
+        if limiter.shut_until == 0 || has_turn {
+            self.starts_left(limit)
+        } else {
+            0
+        }
+    }
+
+    /// Returns how many of a tenant's jobs a shared limit would admit if it were not saving tokens for another tenant.
+    fn starts_left(&self, limit: SharedLimit) -> u64 {
+        let (limiter, member) = (&self.dispatch.gates[limit.limiter], &self.dispatch.gates[limit.member]);
         let [jobs, tokens] = self.capacity(limiter, limit.cost, limiter.reserved_against(member));
-        let is_open = limiter.throttled_until == 0 && (limiter.shut_until == 0 || member.has_reservation());
-        if is_open { jobs.min(tokens) } else { 0 }
+        if limiter.throttled_until == 0 {
+            jobs.min(tokens)
+        } else {
+            0
+        }
+    }
+
+    /// Returns whether one of a lane's shared limits has no start left for it.
+    pub(in crate::dispatch) fn has_exhausted_shared_limit(&self, lane: LaneRef) -> bool {
+        let mut limits = self.dispatch.lanes[lane].shared.iter();
+        limits.any(|limit| self.starts_left(*limit) == 0)
     }
 
     /// Queues the tenant of a selected lane at the lane's scarcest shared limit, if that limit admits fewer starts than
@@ -183,6 +206,7 @@ impl Core {
         for at in 0..self.dispatch.lanes[lane].shared.len() {
             let limit = self.dispatch.lanes[lane].shared[at];
             self.end_reservation(limit.member);
+            self.dispatch.gates[limit.member].sharing_mut().unused_turn_at = None;
             let (limiter, member) = (&self.dispatch.gates[limit.limiter], &self.dispatch.gates[limit.member]);
             let time = limiter.sharing().order.tokens.max(member.sharing().order.tokens);
             let starts = limiter.sharing().order.starts + 1;

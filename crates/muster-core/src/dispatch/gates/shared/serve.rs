@@ -12,6 +12,9 @@ use crate::storage::row::Reservation;
 /// How long an open limiter waits for a free slot for its first tenant. Busy workers and polling workers rarely have one
 /// at the moment when the limiter opens, so without this wait their tenants would lose every turn.
 pub(super) const SLOT_WAIT: Millis = 250;
+/// The maximum number of turns that shared limiters give in one log entry. They then wait for the next entry, so that
+/// they can block neither the log nor the jobs that do not need them.
+pub(super) const TURNS_MAX: u32 = 50_000;
 
 impl Gate {
     /// Returns the next time at which a shared limiter or member stops waiting or reserving, if it does either.
@@ -92,14 +95,33 @@ impl Core {
     /// Examines the due limiters until one job has started or none is due.
     #[cold]
     pub(in crate::dispatch) fn serve_shared_limiter(&mut self) {
-        while let Some((_, limiter)) = self.dispatch.gates.open.due.first_key_value() {
-            if let Some((class, tenant, lane)) = self.select_from_queue(*limiter) {
+        while let Some((_, &limiter)) = self.dispatch.gates.open.due.first_key_value() {
+            if self.entry.turns >= TURNS_MAX {
+                self.dispatch.gates.stall(limiter);
+                continue;
+            }
+            if let Some((class, tenant, lane)) = self.select_from_queue(limiter) {
                 self.start_first(class, tenant, lane);
                 // The tenant can rejoin the queue before the limiter serves the next one.
                 self.next_of(class, self.dispatch.classes[class].most_free());
                 return;
             }
         }
+    }
+
+    /// Leaves the limiters due if this entry has used all its turns, so that one without a timer causes another entry.
+    #[inline]
+    pub(in crate::dispatch) fn postpone_turns(&mut self) {
+        if self.entry.turns >= TURNS_MAX {
+            self.dispatch.gates.retry_stalled_limiters();
+        }
+    }
+
+    /// Takes a limiter's first member out of the queue, so that the workers can select its jobs.
+    fn give_turn(&mut self, member: GateRef) {
+        self.entry.turns += 1;
+        self.dispatch.gates[member].sharing_mut().unused_turn_at = Some(self.entry.index);
+        self.leave_queue(member);
     }
 
     /// Selects the job of a limiter's first tenant. Returns `None` if the limiter has to wait or its queue has changed.
@@ -114,7 +136,7 @@ impl Core {
             .turn_of(member)
             .filter(|(_, limit)| !gate.exceeds_burst(limit.cost))
         else {
-            self.leave_queue(member);
+            self.give_turn(member);
             return None;
         };
         if self.starts_admitted(limit) == 0 {
@@ -130,7 +152,7 @@ impl Core {
         }
         let Some(class) = self.class_with_free_slots(lane) else {
             if self.gather_for(member, lane) || !self.wait_for_slot(limiter) {
-                self.leave_queue(member);
+                self.give_turn(member);
                 self.request_reservation(limit);
             }
             return None;
@@ -150,7 +172,7 @@ impl Core {
         {
             return Some((class, other, lane));
         }
-        self.leave_queue(member);
+        self.give_turn(member);
         if self.waits_for_other_limiter(lane, limiter) {
             self.request_reservation(limit);
         }
@@ -194,7 +216,7 @@ impl Core {
         }
         candidates.retain(|class| classes[*class].gather.is_none());
         candidates.sort_by_key(|class| &classes[*class].what);
-        self.leave_queue(member);
+        self.give_turn(member);
         for class in candidates {
             if self.begin_gather(class, tenant, slots) {
                 break;

@@ -1,7 +1,7 @@
 //! Tests of shared limits. The property tests cover their exactness and the tenants' shares.
 
 use super::reserve::{RESERVATION_TERM, TAKEOVER_AGE};
-use super::serve::SLOT_WAIT;
+use super::serve::{SLOT_WAIT, TURNS_MAX};
 use crate::testing::*;
 use crate::*;
 
@@ -296,4 +296,47 @@ fn workers_gather_slots_for_the_first_tenant() {
         all.extend(bed.started());
         assert_eq!(all, started);
     }
+}
+
+#[test]
+fn multi_slot_job_without_a_reservation_starts_before_a_costly_one() {
+    let mut bed = Harness::new();
+    for tenant in ["c-1", "c-2"] {
+        bed.set_tenant(tenant, TenantSettings::default());
+    }
+    set(&mut bed, shared("*", Some((1, 60_000, 4)), 0));
+    bed.open(1, 2);
+    for (id, tenant, cost, slots) in [(1, "c-2", 2, 1), (2, "c-2", 4, 1), (3, "c-1", 1, 2)] {
+        let mut spec = limited(id, tenant);
+        (spec.options.limits.keys[0].cost, spec.options.slots) = (cost, slots);
+        bed.enqueue(spec);
+    }
+    // The reservation of job 3 blocks job 2, and is therefore not renewed.
+    assert_eq!((bed.tick(), bed.started()), (RESERVATION_TERM, vec![]));
+    bed.enqueue(job(4));
+    assert_eq!(bed.started(), [], "the worker keeps its free slot for job 3");
+    assert!(
+        !bed.events
+            .iter()
+            .any(|event| matches!(event, Event::LimitClosed { .. }))
+    );
+    let (job, lease, outcome) = (JobId(1), bed.row(1).lease.unwrap().id, succeeded());
+    bed.report(1, vec![AttemptReport { job, lease, outcome }], 3);
+    assert_eq!(bed.started(), [3]);
+}
+
+#[test]
+fn entry_that_has_used_its_turns_postpones_only_the_queued_tenants() {
+    let mut bed = with_rule(shared("*", None, 1));
+    bed.index += 1;
+    bed.core.begin_entry(bed.index);
+    bed.core.entry.turns = TURNS_MAX;
+    for spec in [limited(1, "c-1"), job(2)] {
+        bed.core.command(Command::Enqueue(Box::new(spec)));
+    }
+    bed.core.assign();
+    bed.core.end_entry();
+    let states = [1, 2].map(|id| bed.state(id));
+    assert_eq!(states, [Some(JobState::Available), Some(JobState::Running)]);
+    assert_eq!((bed.tick(), bed.started()), (0, vec![1]));
 }
