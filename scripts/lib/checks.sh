@@ -69,7 +69,7 @@ test_scripts() {
   pytest --quiet -p no:cacheprovider tests/scripts
 }
 
-simulate() { "$CARGO_TARGET_DIR/release/muster-sim" run --seeds 1000..1300 --threads 2 --shrink; }
+simulate() { "$CARGO_TARGET_DIR/release/muster-sim" run --seeds "$1" --threads 2 --shrink; }
 
 chaos() {
   can_run "the faults blackhole and loss" root ip nft || true
