@@ -39,8 +39,8 @@ struct Step {
 struct Scenario {
     /// The tokens per minute and the concurrency of each key. 0 means unlimited.
     limits: Vec<(u32, u32)>,
-    /// The concurrency of the whole cluster, or 0.
-    concurrency: u32,
+    /// The level, tokens per minute and concurrency of each rule that is not shared.
+    own_limits: Vec<(LimitLevel, (u32, u32))>,
     /// The weight and the guaranteed slots of each tenant.
     tenants: Vec<(u32, u32)>,
     /// The only tenant, if any, and the slots of each worker. The first accepts every job.
@@ -65,9 +65,16 @@ fn job() -> impl Strategy<Value = Job> {
     })
 }
 
+fn limit() -> impl Strategy<Value = (u32, u32)> {
+    prop_oneof![
+        3 => (prop_oneof![2..10u32, 10..200u32], Just(0)),
+        1 => (prop_oneof![Just(0), 2..200u32], 1..4u32),
+    ]
+}
+
 fn scenario() -> impl Strategy<Value = Scenario> {
-    let limit =
-        prop_oneof![3 => (prop_oneof![2..10u32, 10..200u32], Just(0)), 1 => (prop_oneof![Just(0), 2..200u32], 1..4u32)];
+    let level = prop::sample::select(vec![LimitLevel::Cluster, LimitLevel::Tenant, LimitLevel::Key]);
+    let own_limits = vec((level, prop_oneof![limit(), (Just(0), 1..4u32)]), 0..3);
     let tenant = (1..4u32, prop_oneof![3 => Just(0), 1 => 1..3u32]);
     let workers = vec((prop::option::of(0..TENANTS), 1..=SLOTS_MAX), 0..3);
     let step = (prop_oneof![0..1_200u64, 0..15_000u64], vec(job(), 0..4), 0..3usize);
@@ -76,16 +83,16 @@ fn scenario() -> impl Strategy<Value = Scenario> {
         1..24,
     );
     (
-        vec(limit, KEYS),
-        prop_oneof![3 => Just(0), 1 => 1..5u32],
+        vec(limit(), KEYS),
+        own_limits,
         vec(tenant, TENANTS),
         SLOTS_MAX..6,
         workers,
         steps,
     )
-        .prop_map(|(limits, concurrency, tenants, slots, others, steps)| Scenario {
+        .prop_map(|(limits, own_limits, tenants, slots, others, steps)| Scenario {
             limits,
-            concurrency,
+            own_limits,
             tenants,
             workers: std::iter::once((None, slots)).chain(others).collect(),
             steps,
@@ -94,6 +101,21 @@ fn scenario() -> impl Strategy<Value = Scenario> {
 
 fn name(number: usize) -> Name {
     number.to_string().into()
+}
+
+fn rule(level: LimitLevel, names: Name, shared: bool, (count, concurrency): (u32, u32)) -> Command {
+    let (tenants, period, burst) = ("*".into(), 60_000, BURST);
+    Command::SetLimit(Box::new(LimitRule {
+        selector: LimitSelector {
+            level,
+            tenants,
+            names,
+            shared,
+        },
+        rate: (count > 0).then_some(RateLimit { count, period, burst }),
+        concurrency,
+        note: "".into(),
+    }))
 }
 
 struct Cluster {
@@ -109,33 +131,12 @@ struct Cluster {
 impl Cluster {
     fn new(scenario: &Scenario) -> Self {
         let mut commands = vec![Command::SetLevel { level: LEVEL_MAX }];
-        for (key, &(count, concurrency)) in scenario.limits.iter().enumerate() {
-            let (period, burst) = (60_000, BURST);
-            commands.push(Command::SetLimit(Box::new(LimitRule {
-                selector: LimitSelector {
-                    level: LimitLevel::Key,
-                    tenants: "*".into(),
-                    names: name(key),
-                    shared: true,
-                },
-                rate: (count > 0).then_some(RateLimit { count, period, burst }),
-                concurrency,
-                note: "".into(),
-            })));
+        for (key, limit) in scenario.limits.iter().enumerate() {
+            commands.push(rule(LimitLevel::Key, name(key), true, *limit));
         }
-        commands.extend((scenario.concurrency > 0).then(|| {
-            Command::SetLimit(Box::new(LimitRule {
-                selector: LimitSelector {
-                    level: LimitLevel::Cluster,
-                    tenants: "*".into(),
-                    names: "*".into(),
-                    shared: false,
-                },
-                rate: None,
-                concurrency: scenario.concurrency,
-                note: "".into(),
-            }))
-        }));
+        for (level, limit) in &scenario.own_limits {
+            commands.push(rule(*level, "*".into(), false, *limit));
+        }
         for (number, &(weight, guaranteed_slots)) in scenario.tenants.iter().enumerate() {
             commands.push(Command::SetTenant {
                 name: name(number),

@@ -145,10 +145,53 @@ impl Bench {
     }
 }
 
-/// Simulates tenants that each have their own worker with one slot, which always has an unlimited job of `lengths[n]`
-/// steps to run. Tenant 0 saturates the limit on another worker. Returns the longest time for which each of the other
+/// What lets a tenant start only one job at a time.
+#[derive(Clone, Copy, Debug)]
+enum Bottleneck {
+    Worker,
+    Concurrency(LimitLevel),
+    Rate(LimitLevel),
+}
+
+impl Bottleneck {
+    fn any() -> impl Strategy<Value = Self> {
+        let level = || prop_oneof![Just(LimitLevel::Tenant), Just(LimitLevel::Kind)];
+        prop_oneof![
+            Just(Self::Worker),
+            level().prop_map(Self::Concurrency),
+            level().prop_map(Self::Rate)
+        ]
+    }
+
+    /// Returns the tenant's own rule, for jobs that last `length` steps.
+    fn rule(self, number: usize, length: u64) -> Option<Command> {
+        let (count, period) = (1, length * 1_000);
+        let (level, rate, concurrency) = match self {
+            Self::Worker => return None,
+            Self::Concurrency(level) => (level, None, 1),
+            Self::Rate(level) => (level, Some(RateLimit { count, period, ..RATE }), 0),
+        };
+        let selector = LimitSelector {
+            level,
+            tenants: tenant(number),
+            names: "*".into(),
+            shared: false,
+        };
+        let note = "".into();
+        Some(Command::SetLimit(Box::new(LimitRule {
+            selector,
+            rate,
+            concurrency,
+            note,
+        })))
+    }
+}
+
+/// Simulates tenants that each have their own worker and a bottleneck, for which a job of `lengths[n]` steps outside the
+/// shared limit is always waiting. Tenant 0 saturates the limit on another worker. Returns the longest time for which each of the other
 /// tenants waited for a start under the limit, and tenant 0's number of starts.
-fn waits_with_busy_workers(
+fn waits_of_busy_tenants(
+    bottleneck: Bottleneck,
     lengths: &[u64],
     rate: Option<RateLimit>,
     concurrency: u32,
@@ -156,8 +199,15 @@ fn waits_with_busy_workers(
 ) -> (Vec<u64>, usize) {
     let mut bench = Bench::new(&vec![1; lengths.len() + 1], rate, concurrency);
     let session = |number: usize| SessionId(number as u128 + 2);
-    let mut credits: Vec<u64> = std::iter::once(64).chain(lengths.iter().map(|_| 1)).collect();
+    let slots = if matches!(bottleneck, Bottleneck::Worker) { 1 } else { 4 };
+    let mut credits: Vec<u64> = std::iter::once(64).chain(lengths.iter().map(|_| slots)).collect();
     bench.apply(vec![Command::CloseSession { session: SESSION }]);
+    bench.apply(
+        (1..)
+            .zip(lengths)
+            .filter_map(|(number, length)| bottleneck.rule(number, *length))
+            .collect(),
+    );
     for (number, slots) in credits.iter().enumerate() {
         let mut spec = plain_session(session(number), *slots as u32);
         (spec.class.tenants, spec.proposed_after) = (vec![tenant(number)], bench.twin.core.meta().applied);
@@ -274,9 +324,9 @@ proptest! {
 
     /// Half of the limit serves these tenants in turn, and each needs at most one job's length to use its reservation.
     #[test]
-    fn tenants_with_busy_workers_wait_a_bounded_time(lengths in vec(2..30u64, 1..9), limit in 2..12u32, is_rate in any::<bool>()) {
+    fn busy_tenants_wait_a_bounded_time(bottleneck in Bottleneck::any(), lengths in vec(2..30u64, 1..9), limit in 2..12u32, is_rate in any::<bool>()) {
         let rate = RateLimit { count: limit, period: 1_000, burst: limit };
-        let (waits, own_starts) = waits_with_busy_workers(&lengths, is_rate.then_some(rate), if is_rate { 0 } else { limit }, 600);
+        let (waits, own_starts) = waits_of_busy_tenants(bottleneck, &lengths, is_rate.then_some(rate), if is_rate { 0 } else { limit }, 600);
         let turns = (lengths.len() as u64).div_ceil(limit.div_ceil(2).into());
         let bound = (turns + 2) * (lengths.iter().max().unwrap() + 2);
         prop_assert!(waits.iter().all(|wait| *wait <= bound), "{waits:?} exceed {bound}");

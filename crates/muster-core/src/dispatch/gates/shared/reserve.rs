@@ -1,4 +1,4 @@
-//! Reserves starts for tenants whose turn has come, but which lack a worker slot or another shared limit.
+//! Reserves starts for tenants whose turn has come, but which lack a worker slot or another limit.
 //!
 //! A job needs all of these at the same moment. Without a reservation, competitors could take each of them as soon as it
 //! is free. A tenant that misses its turn therefore *requests* a reservation, and the limiter grants the requests in the
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use super::{Rank, SharedLimit};
 use crate::collections::refs::{GateRef, LaneRef};
 use crate::core::Core;
-use crate::dispatch::gates::gate::Gate;
+use crate::dispatch::gates::gate::{CLUSTER, Gate};
 use crate::dispatch::lane::Lane;
 use crate::protocol::ids::Millis;
 use crate::storage::row::Reservation;
@@ -238,11 +238,15 @@ impl Core {
             .any(|lane| self.can_use_reservation(&self.dispatch.lanes[*lane], member))
     }
 
-    /// Returns whether a lane has a job under `member` that lacks only a slot of a connected worker or a shared limit.
+    /// Returns whether a lane has a job under `member` that lacks only a slot of a connected worker, or the tokens or
+    /// concurrency of a limit other than the cluster's.
     fn can_use_reservation(&self, lane: &Lane, member: GateRef) -> bool {
         let is_blocking = |(number, cost): (GateRef, u32)| {
             let gate = &self.dispatch.gates[number];
-            gate.exceeds_burst(cost) || gate.throttled_until != 0 || (gate.sharing.is_none() && self.is_closed(number))
+            gate.exceeds_burst(cost)
+                || gate.throttled_until != 0
+                || self.is_paused(gate)
+                || (number == CLUSTER && self.is_closed(number))
         };
         lane.available() > 0
             && !lane.classes.is_empty()
@@ -259,6 +263,15 @@ impl Core {
                 let reserved = limiter.reserved_against(&self.dispatch.gates[limit.member]);
                 limiter.exceeds_burst(limit.cost.saturating_add(reserved.tokens))
             })
+    }
+
+    /// Returns whether one of the tenant's own limits blocks a lane, because other jobs used it while the lane was queued.
+    pub(super) fn waits_for_own_limit(&self, lane: LaneRef) -> bool {
+        self.gates_of(&self.dispatch.lanes[lane]).any(|(number, cost)| {
+            let gate = &self.dispatch.gates[number];
+            let is_own = number != CLUSTER && gate.sharing.is_none();
+            is_own && (self.is_closed(number) || gate.admits_at(cost) > self.meta.now)
+        })
     }
 
     /// Returns whether a lane has to wait for its turn at a shared limiter other than `limiter`. A limiter that has

@@ -173,7 +173,7 @@ impl Core {
             return Some((class, other, lane));
         }
         self.give_turn(member);
-        if self.waits_for_other_limiter(lane, limiter) {
+        if self.waits_for_own_limit(lane) || self.waits_for_other_limiter(lane, limiter) {
             self.request_reservation(limit);
         }
         // The turn belongs to the tenant, so a more urgent job that has arrived since then takes it.
