@@ -315,6 +315,7 @@ fn multi_slot_job_without_a_reservation_starts_before_a_costly_one() {
     assert_eq!((bed.tick(), bed.started()), (RESERVATION_TERM, vec![]));
     bed.enqueue(job(4));
     assert_eq!(bed.started(), [], "the worker keeps its free slot for job 3");
+    // The limiter keeps saving tokens for job 2, and does not reopen to give job 3 its turn again.
     assert!(
         !bed.events
             .iter()
