@@ -5,8 +5,8 @@ use std::time::SystemTime;
 
 use muster_client::proto::RoutingProblem;
 use muster_client::{
-    AttemptHolder, JobDiagnosis, JobExplanation, JobInfo, JobState, LimitCause, LimitWait, LowerBounds, OrderingWait,
-    TenantShare, WaitReason, WorkerMatch,
+    AttemptHolder, JobDiagnosis, JobExplanation, JobInfo, JobState, Limit, LimitCause, LimitWait, LowerBounds,
+    OrderingWait, TenantShare, WaitReason, WorkerMatch,
 };
 use serde_json::{Value, json};
 
@@ -336,9 +336,14 @@ fn limit(noun: &str, wait: &LimitWait, now: SystemTime) -> String {
         format!("the {noun} of {level} {}", wait.name)
     };
     let opens = human::relative(wait.opens_at, now);
+    let has_room = |rule: &Limit| rule.concurrency == 0 || wait.running < u64::from(rule.concurrency);
     let how = match wait.cause {
         // The count is withheld from callers that may not read all tenants.
         LimitCause::Full if wait.running == 0 => "full".to_owned(),
+        LimitCause::Full if wait.rule.as_ref().is_some_and(has_room) => format!(
+            "{} running, and the rest is reserved for other tenants",
+            human::count(wait.running)
+        ),
         LimitCause::Full => {
             let holders = if wait.holders.is_empty() {
                 String::new()

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use muster_client::{AttemptHolder, Backlog, LanePosition, Limit, LimitLevel, LimitSelector, proto};
+use muster_client::{AttemptHolder, Backlog, LanePosition, LimitLevel, LimitSelector, proto};
 
 use super::*;
 use crate::views::jobs::tests::{at, dead_job};
@@ -92,6 +92,30 @@ expected      unknown";
         json["backlog"],
         serde_json::json!({ "before": 1_500, "at_least": false, "wait_ms": null })
     );
+}
+
+#[test]
+fn shared_limit_below_its_concurrency_is_described_as_reserved() {
+    for concurrency in [0, 2] {
+        let wait = LimitWait {
+            level: LimitLevel::Key,
+            name: "api".into(),
+            cause: LimitCause::Full,
+            opens_at: None,
+            rule: Some(Limit::new(LimitSelector::new(LimitLevel::Key, "api")).concurrency(concurrency)),
+            cost: 1,
+            tokens: None,
+            running: 1,
+            waiting: 3,
+            parked: true,
+            holders: Vec::new(),
+        };
+        let text = limit("limit", &wait, at(100));
+        assert!(
+            text.contains("1 running, and the rest is reserved for other tenants"),
+            "{text}"
+        );
+    }
 }
 
 #[test]
