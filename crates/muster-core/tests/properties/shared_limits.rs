@@ -145,7 +145,7 @@ impl Bench {
     }
 }
 
-/// What lets a tenant start only one job at a time.
+/// The resource that restricts a tenant to one job at a time.
 #[derive(Clone, Copy, Debug)]
 enum Bottleneck {
     Worker,

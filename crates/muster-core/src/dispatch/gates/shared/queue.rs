@@ -38,7 +38,7 @@ impl Core {
 
     /// Returns how many of a tenant's jobs a shared limit admits now.
     ///
-    /// Saving tokens for the next tenant does not exclude one that has just had its turn. That tenant would rejoin the
+    /// A tenant that has just had its turn is admitted even if the limiter is saving tokens. Otherwise it would rejoin the
     /// queue at its head and get the same turn again, without end.
     pub(super) fn starts_admitted(&self, limit: SharedLimit) -> u64 {
         let (limiter, member) = (&self.dispatch.gates[limit.limiter], &self.dispatch.gates[limit.member]);
