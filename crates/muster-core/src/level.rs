@@ -263,6 +263,8 @@ features! {
         SetLeaseEnd,
     }
     FIFTH_RELEASE => {
+        /// A limiter books a start for a job that its tenant's later jobs keep overtaking.
+        Bookings,
         /// Dead children whose failures were passed to their parents form groups of their own.
         ChildGroups,
         /// A job can become dead when an attempt times out, instead of being retried.

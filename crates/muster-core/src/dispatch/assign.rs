@@ -36,6 +36,7 @@ impl Core {
         // Every call serves each class once, even if an earlier fetch in this entry has reached the limit on bytes.
         let mut is_paused = false;
         loop {
+            self.end_stale_bookings();
             self.recheck_gathers();
             let is_idle = self.dispatch.pending.is_empty() && !self.dispatch.gates.has_due_limiter();
             if is_idle || self.entry.granted >= GRANTS_MAX || is_paused {
@@ -161,6 +162,17 @@ impl Core {
     /// gate or closes the gate, so that no worker class selects the lane again. `class` has selected the lane, unless a
     /// shared limiter has.
     pub(super) fn park_if_blocked(&mut self, lane: LaneRef, class: Option<ClassRef>) -> bool {
+        while !self.park_if_refused(lane, class) {
+            if !(self.dispatch.gates.may_refuse() && self.book_for_overtaken_job(lane)) {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Like `park_if_blocked`, but books no start for another job.
+    #[inline]
+    fn park_if_refused(&mut self, lane: LaneRef, class: Option<ClassRef>) -> bool {
         if let Some(lane_state) = self.closed_gate(lane) {
             self.park(lane, lane_state);
             return true;

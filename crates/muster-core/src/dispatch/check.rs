@@ -19,6 +19,7 @@ impl Core {
         self.check_lanes()?;
         self.check_gates()?;
         self.check_shared_limits()?;
+        self.check_overtaking()?;
         self.check_wait_lists()?;
         self.check_sessions()?;
         self.check_classes()?;

@@ -35,6 +35,7 @@ impl Core {
         }
         let (tenant, lane_state) = (lane.tenant, lane.state);
         let classes = lane.classes.len();
+        self.move_listed_head(number, before, head);
         if before.is_none() {
             for i in 0..classes {
                 self.compete(tenant, self.dispatch.lanes[number].classes[i], join);

@@ -145,6 +145,7 @@ pub(crate) enum Effect {
     Recheck,
     RecordWritten,
     PatternSet,
+    Booked,
 }
 
 impl Effects {

@@ -638,6 +638,36 @@ pub struct GateRow {
     pub throttled_until: Timestamp,
     /// The operator's reason, if the limiter's kind is paused or its tenant is suspended.
     pub paused: Option<Name>,
+    /// The limiter's latest start, if it overtook an earlier job of the same tenant.
+    pub overtaking: Option<Box<Overtaking>>,
+}
+
+/// The state of a limiter that admits jobs while earlier jobs of their tenant wait for something else.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overtaking {
+    /// The time of the latest start.
+    pub at: Timestamp,
+    /// The sort key of the job that started then.
+    pub turn: (u64, u64),
+    /// The sort key from which the overtaken jobs are examined next.
+    pub resume: (u64, u64),
+    /// The start that is booked for an overtaken job.
+    pub booking: Option<Booking>,
+    /// The earliest time of the next booking.
+    pub books_from: Timestamp,
+}
+
+/// One start that a limiter withholds from all jobs but one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Booking {
+    /// The job that may use the start.
+    pub job: JobId,
+    /// The job's sort key.
+    pub turn: (u64, u64),
+    /// The number of tokens.
+    pub cost: u32,
+    /// When the booking expires.
+    pub until: Timestamp,
 }
 
 /// The stored state of a shared limiter, or of one tenant that uses it.

@@ -232,7 +232,7 @@ impl Core {
         if let LimitLevel::Cluster | LimitLevel::Tenant = gate.key.level {
             lanes.retain(|number| {
                 let lane = &self.dispatch.lanes()[*number];
-                !lane.classes.is_empty() && self.limit_wait(gate, lane.limits.cost, false).is_some()
+                !lane.classes.is_empty() && self.limit_wait(gate, lane, lane.limits.cost, false).is_some()
             });
         }
         lanes

@@ -17,6 +17,7 @@ mod isolation;
 mod mixed;
 mod model;
 mod overlapping_limits;
+mod overtaking;
 mod plain;
 mod priority;
 mod resolve;

@@ -55,6 +55,18 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
             shut_for: Some(JobId(3)),
             throttled_until: 4,
             paused: None,
+            overtaking: Some(Box::new(Overtaking {
+                at: 11,
+                turn: (12, 13),
+                resume: (14, 15),
+                booking: Some(Booking {
+                    job: JobId(16),
+                    turn: (17, 18),
+                    cost: 19,
+                    until: 20,
+                }),
+                books_from: 21,
+            })),
         },
         tenants: "customer-*".into(),
         order: SharedOrder {

@@ -57,6 +57,7 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
                 arrival: 1 << 70,
                 shut_until: 1_700_000_001_000,
                 shut_for: Some(JobId(7)),
+                overtaking: None,
                 throttled_until: 1_700_000_002_000,
                 paused: Some("provider is down".into()),
             }),

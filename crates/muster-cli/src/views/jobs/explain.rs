@@ -219,8 +219,8 @@ fn line(reason: &WaitReason, explained: &JobExplanation, bounds: LowerBounds, no
             };
             format!("{level} {name}, which is paused{note}; to resume it: muster {level} resume {name}{option}")
         }
-        WaitReason::Limit(wait) => limit("limit", wait, now),
-        WaitReason::SharedLimit(wait) => limit("shared limit", wait, now),
+        WaitReason::Limit(wait) => limit(wait, false, now),
+        WaitReason::SharedLimit(wait) => limit(wait, true, now),
         WaitReason::UniqueKey(wait) => unique::wait(wait, now),
         WaitReason::Event { wait, until } => events::missing(wait, *until, now),
         WaitReason::Steps(wait) => steps::wait(wait, now),
@@ -328,8 +328,8 @@ fn jobs_with_labels(job: &JobInfo) -> String {
     }
 }
 
-fn limit(noun: &str, wait: &LimitWait, now: SystemTime) -> String {
-    let level = wait.level;
+fn limit(wait: &LimitWait, is_shared: bool, now: SystemTime) -> String {
+    let (level, noun) = (wait.level, if is_shared { "shared limit" } else { "limit" });
     let named = if wait.name.is_empty() {
         format!("the {noun} of the {level}")
     } else {
@@ -339,9 +339,9 @@ fn limit(noun: &str, wait: &LimitWait, now: SystemTime) -> String {
     let has_room = |rule: &Limit| rule.concurrency == 0 || wait.running < u64::from(rule.concurrency);
     let how = match wait.cause {
         // The count is withheld from callers that may not read all tenants.
-        LimitCause::Full if wait.running == 0 => "full".to_owned(),
+        LimitCause::Full if wait.running == 0 && is_shared => "full".to_owned(),
         LimitCause::Full if wait.rule.as_ref().is_some_and(has_room) => format!(
-            "{} running, and the rest is reserved for other tenants",
+            "{} running, and the rest is reserved for other waiting jobs",
             human::count(wait.running)
         ),
         LimitCause::Full => {
@@ -356,7 +356,7 @@ fn limit(noun: &str, wait: &LimitWait, now: SystemTime) -> String {
             )
         }
         LimitCause::Rate if wait.tokens.is_some_and(|tokens| tokens >= wait.cost) => {
-            format!("rate limit tokens are reserved for an earlier job with a higher cost; the next start is {opens}")
+            format!("rate limit tokens are reserved for an earlier job; the next start is {opens}")
         }
         LimitCause::Rate => format!(
             "rate limit reached, {} token(s) left and {} needed; the next start is {opens}",

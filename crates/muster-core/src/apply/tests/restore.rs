@@ -207,6 +207,7 @@ fn inconsistent_gate_rows_are_rejected() {
             arrival,
             shut_until: 0,
             shut_for: None,
+            overtaking: None,
             throttled_until: 0,
             paused: paused.map(Into::into),
         }))

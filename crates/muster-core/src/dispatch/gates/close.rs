@@ -20,24 +20,27 @@ impl Core {
         let digest = self.dispatch.gates[number].digest;
         self.effects.note(Effect::Shut, digest, at);
         self.change_gate(number, |gate| {
+            gate.clear_shut();
             gate.shut_until = at;
             gate.shut_for = job;
         });
         self.emit_limit_closed(number, at, false);
     }
 
-    /// Reopens the rate limiters that are shut to save tokens for `job`, because the job was removed or may no longer
-    /// be next.
+    /// Reopens the limiters that are shut or booked for `job`, because the job was removed or may no longer be next.
     pub(in crate::dispatch) fn reopen_gates_shut_for(&mut self, job: JobId, lane: LaneRef) {
         let mut at = 0;
         while let Some((gate, _)) = self.next_gate(&self.dispatch.lanes[lane], &mut at) {
             if self.dispatch.gates[gate].shut_for == Some(job) {
                 self.change_gate(gate, Gate::clear_shut);
             }
+            if self.dispatch.gates[gate].booking().is_some_and(|it| it.job == job) {
+                self.end_booking(gate);
+            }
         }
     }
 
-    /// Reopens the rate limiters that are shut to save tokens for jobs that cannot start anyway: no worker accepts
+    /// Reopens the limiters that are shut or booked for jobs that cannot start anyway: no worker accepts
     /// them, their queue or kind is paused, or they cost more than a new rule admits.
     ///
     /// Scans all shut limiters once per log entry, but only if the entry made a change that could have had this effect.
@@ -45,6 +48,7 @@ impl Core {
         if !std::mem::take(&mut self.entry.recheck_shut_gates) {
             return;
         }
+        self.end_futile_bookings();
         let mut stuck: Vec<GateRef> = self.dispatch.gates.shut.iter().copied().collect();
         stuck.retain(|gate| !self.is_shut_for_startable_job(*gate));
         // Sort by key, because the table positions of gates can differ after a restore.
@@ -57,14 +61,17 @@ impl Core {
     /// Returns whether a rate limiter is shut to save tokens for an available job that would start if there were enough
     /// tokens and free slots.
     pub(super) fn is_shut_for_startable_job(&self, gate: GateRef) -> bool {
-        self.lane_of_shut_job(gate).is_some_and(|lane| {
-            let lane = &self.dispatch.lanes[lane];
-            !lane.classes.is_empty()
-                && !self.gates_of(lane).any(|(gate, cost)| {
-                    let gate = &self.dispatch.gates[gate];
-                    self.is_paused(gate) || gate.exceeds_burst(cost)
-                })
-        })
+        self.lane_of_shut_job(gate).is_some_and(|lane| self.is_startable(lane))
+    }
+
+    /// Returns whether a worker accepts a lane's jobs, and they are neither paused nor too costly.
+    pub(super) fn is_startable(&self, lane: LaneRef) -> bool {
+        let lane = &self.dispatch.lanes[lane];
+        !lane.classes.is_empty()
+            && !self.gates_of(lane).any(|(gate, cost)| {
+                let gate = &self.dispatch.gates[gate];
+                self.is_paused(gate) || gate.exceeds_burst(cost)
+            })
     }
 
     /// Returns the lane of the job for which a gate is shut, if that job is available.
@@ -167,7 +174,7 @@ impl Core {
             };
             self.change_gate(number, |gate| {
                 gate.clear_shut();
-                (gate.arrival, gate.throttled_until) = (0, 0);
+                (gate.arrival, gate.throttled_until, gate.overtaking) = (0, 0, None);
                 if let Some(sharing) = &mut gate.sharing {
                     sharing.order = SharedOrder::INITIAL;
                 }
@@ -204,6 +211,7 @@ impl Core {
                 gate.throttled_until = 0;
             }
         });
+        self.review_booking(number);
         match &self.dispatch.gates[number] {
             gate if gate.is_member() && gate.lanes == 0 => self.review_idle_member(number),
             _ => self.review_reservation(number),
@@ -225,6 +233,11 @@ impl Core {
             gates.shut.insert(number);
         } else {
             gates.shut.remove(&number);
+        }
+        if gate.booking().is_some() {
+            gates.booked.insert(number);
+        } else {
+            gates.booked.remove(&number);
         }
         if due != timer {
             gate.timer = due;
@@ -272,9 +285,13 @@ impl Core {
         if old == new {
             return;
         }
+        if gate.booking().is_some() {
+            self.end_booking(number);
+        }
         let now = self.meta.now;
         self.change_gate(number, |gate| {
             gate.limit = new;
+            gate.overtaking = None;
             if old.rate != new.rate {
                 // If the new rate also rejects the job, the next try shuts the gate again.
                 gate.arrival = gcra::convert(old.rate.as_ref(), new.rate.as_ref(), gate.arrival, now);

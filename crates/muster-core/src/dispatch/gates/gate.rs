@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use super::shared::Sharing;
 use crate::collections::refs::{GateRef, LaneRef, OwnerRef, Position, TenantRef};
+use crate::collections::small_map::SmallMap;
 use crate::dispatch::class::ReadyKey;
 use crate::dispatch::lane::Turn;
 use crate::protocol::hash::text;
 use crate::protocol::ids::{JobId, Name, Timestamp};
-use crate::storage::row::SharedOrder;
+use crate::storage::row::{Overtaking, SharedOrder};
 use crate::tenants::gcra;
 use crate::tenants::limit::{LimitLevel, LimitRule, RateLimit};
 
@@ -141,6 +142,9 @@ pub(crate) struct Gate {
     /// When the timer that reopens or removes this limiter fires, or 0 if it has no timer.
     pub(crate) timer: Timestamp,
     pub(crate) wait_list: WaitList,
+    /// For a limit key, kind, queue or member, the lanes that have available jobs, by the sort key of their next job.
+    pub(super) heads: SmallMap<Turn, LaneRef>,
+    pub(super) overtaking: Option<Box<Overtaking>>,
     /// Whether the next checkpoint must write or delete this limiter's row.
     pub(crate) dirty: bool,
     /// Whether a checkpoint has handed a row for this limiter to the store.
@@ -174,6 +178,8 @@ impl Gate {
             lanes: 0,
             timer: 0,
             wait_list: WaitList::default(),
+            heads: SmallMap::default(),
+            overtaking: None,
             dirty: false,
             written: false,
         }
@@ -237,21 +243,25 @@ impl Gate {
     }
 
     /// Returns whether the limiter has state that must be stored in a row: used tokens, a time until which it is
-    /// closed, a pause, or a position in the order of a shared limiter.
+    /// closed, a pause, an overtaking start, or a position in the order of a shared limiter.
     pub(crate) fn kept(&self) -> bool {
         self.arrival != 0
             || self.closed_until() != 0
             || self.paused.is_some()
             || self.shut_for.is_some()
+            || self.overtaking.is_some()
             || self.sharing().order != SharedOrder::INITIAL
     }
 
     /// Returns when the limiter's timer should fire, or 0 if it needs none. The timer either reopens the limiter or, if
     /// no jobs use it, removes it once its token bucket is full.
     pub(crate) fn due(&self) -> Timestamp {
-        let (closed, shared) = (self.closed_until(), self.sharing_timer().unwrap_or(0));
-        if shared != 0 && (closed == 0 || shared < closed) {
-            return shared;
+        let closed = self.closed_until();
+        let expiries = [self.sharing_timer(), self.booking().map(|booking| booking.until)];
+        if let Some(expiry) = expiries.into_iter().flatten().min()
+            && (closed == 0 || expiry < closed)
+        {
+            return expiry;
         }
         if closed != 0 || self.lanes > 0 {
             return closed;

@@ -101,6 +101,7 @@ impl Core {
             }
         }
         self.dispatch.gates[number].owner = owner;
+        self.list_heads(number);
         self.hold_gate(number);
     }
 
@@ -211,6 +212,7 @@ impl Core {
             gate.lanes = 0;
             // If the gate is shut to save tokens for a job, that job's lane no longer exists.
             gate.clear_shut();
+            gate.overtaking = None;
             if let Some(rate) = &gate.limit.rate
                 && gcra::full_at(rate, gate.arrival) <= now
             {

@@ -17,6 +17,7 @@ mod close;
 mod exemption;
 mod gate;
 mod lifetime;
+mod overtaking;
 mod park;
 mod refuse;
 mod rows;
@@ -51,6 +52,10 @@ pub(crate) struct Gates {
     /// The limiters that are blocking all jobs to save tokens for a job that their rate rejected, and the queued members
     /// of shared limiters.
     shut: BTreeSet<GateRef>,
+    /// The limiters that have booked a start for an overtaken job.
+    booked: BTreeSet<GateRef>,
+    /// The limiters whose booked job may have left the front of its lane since the last round of assignment.
+    stale_bookings: Vec<GateRef>,
     /// The number of limiters that could block a job, plus the number of paused queues.
     limited: u32,
     /// The limiters that have changed since the last checkpoint. Some may have been removed since, and their table

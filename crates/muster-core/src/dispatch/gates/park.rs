@@ -80,13 +80,16 @@ impl Core {
 
     /// If a limiter is open, offers the first lane of each group in its wait list to workers again.
     pub(super) fn wake_wait_list(&mut self, number: GateRef) {
-        let wait_list = &self.dispatch.gates[number].wait_list;
-        if wait_list.is_empty() || self.is_closed(number) {
+        if self.dispatch.gates[number].wait_list.is_empty() {
+            return;
+        }
+        self.wake_booked_lane(number);
+        if self.is_closed(number) {
             return;
         }
         // Iterate backwards, because a group that becomes empty is replaced by the last group. Visiting a group twice
         // only unparks one more lane than necessary, which is harmless.
-        for at in (0..wait_list.group_count()).rev() {
+        for at in (0..self.dispatch.gates[number].wait_list.group_count()).rev() {
             if let Some((_, lane)) = self.dispatch.gates[number].wait_list.first_of(at) {
                 self.unpark(lane);
             }

@@ -11,13 +11,18 @@ use crate::tenants::limit::LimitLevel;
 
 impl Core {
     /// Returns whether a limiter blocks every job regardless of its cost: it is saving tokens, throttled, paused or at
-    /// its concurrency limit.
+    /// its concurrency limit, including a booked start.
     pub(crate) fn is_closed(&self, number: GateRef) -> bool {
         let gate = &self.dispatch.gates[number];
         if gate.closed_until() != 0 || gate.shut_for.is_some() {
             return true;
         }
-        self.is_paused(gate) || self.is_full(gate)
+        self.is_paused(gate) || self.is_fully_booked(gate)
+    }
+
+    /// Returns whether a limiter is throttled or paused.
+    pub(super) fn is_halted(&self, gate: &Gate) -> bool {
+        gate.throttled_until != 0 || self.is_paused(gate)
     }
 
     pub(crate) fn is_paused(&self, gate: &Gate) -> bool {
@@ -36,6 +41,12 @@ impl Core {
     /// Returns whether a limiter has reached its concurrency limit.
     pub(crate) fn is_full(&self, gate: &Gate) -> bool {
         gate.limit.concurrency != 0 && self.running_at(gate) >= u64::from(gate.limit.concurrency)
+    }
+
+    /// Returns whether a limiter's running jobs and its booked start together reach its concurrency limit.
+    pub(crate) fn is_fully_booked(&self, gate: &Gate) -> bool {
+        gate.limit.concurrency != 0
+            && self.running_at(gate) + u64::from(gate.booking().is_some()) >= u64::from(gate.limit.concurrency)
     }
 
     /// Returns the job kind to which a kind-level limiter applies, if the kind is in use.
@@ -131,7 +142,7 @@ impl Core {
         let mut own = self
             .gates_of(lane)
             .take_while(|(gate, _)| *gate != CLUSTER && Some(*gate) != tenant);
-        if let Some((closed, _)) = own.find(|(gate, _)| self.is_closed(*gate)) {
+        if let Some((closed, _)) = own.find(|(gate, _)| self.is_closed_to(*gate, lane)) {
             return Some(LaneState::Parked(closed));
         }
         let never = self
@@ -146,9 +157,9 @@ impl Core {
         if self.dispatch.gates.limited == 0 {
             return None;
         }
-        let mut last = None;
-        for (gate, cost) in self.gates_of(&self.dispatch.lanes[number]) {
-            let at = self.dispatch.gates[gate].admits_at(cost);
+        let (lane, mut last) = (&self.dispatch.lanes[number], None);
+        for (gate, cost) in self.gates_of(lane) {
+            let at = self.dispatch.gates[gate].admits_lane_at(lane, cost);
             if at > self.meta.now
                 && last.is_none_or(|(_, latest)| at > latest)
                 && !self.dispatch.gates[gate].is_shared_limiter()
@@ -159,11 +170,12 @@ impl Core {
         last
     }
 
-    /// Takes the tokens for one starting job from every rate limit that applies to the jobs of `lane`.
+    /// Records the start of a lane's next job at its limiters, and takes its tokens from those that have a rate.
     pub(in crate::dispatch) fn take_tokens(&mut self, lane: LaneRef) {
         if self.dispatch.gates.limited == 0 {
             return;
         }
+        self.record_overtaking(lane);
         let now = self.meta.now;
         let mut at = 0;
         while let Some((number, cost)) = self.next_gate(&self.dispatch.lanes[lane], &mut at) {

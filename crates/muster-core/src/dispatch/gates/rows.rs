@@ -90,6 +90,7 @@ impl Core {
             shut_for: gate.shut_for,
             throttled_until: gate.throttled_until,
             paused: gate.paused.clone(),
+            overtaking: gate.overtaking.clone(),
         };
         Some(match gate.key.pattern() {
             None => Row::Gate(row),
@@ -168,6 +169,7 @@ impl Core {
             gate.shut_for = row.shut_for;
             gate.throttled_until = row.throttled_until;
             gate.paused.clone_from(&row.paused);
+            gate.overtaking.clone_from(&row.overtaking);
         });
         if row.paused.is_some() && row.level == LimitLevel::Kind {
             self.tenants[self.dispatch.gates[number].key.tenant]

@@ -7,7 +7,7 @@ mod workers;
 
 use crate::collections::refs::{JobRef, SessionRef};
 use crate::core::Core;
-use crate::dispatch::{Gate, LaneState, SharedLimit};
+use crate::dispatch::{Gate, Lane, LaneState, SharedLimit};
 use crate::jobs::job::JobState;
 use crate::jobs::live::Job;
 use crate::jobs::order::{NO_ORDER, place};
@@ -167,7 +167,7 @@ impl Core {
         let (mut first, mut others) = (Vec::new(), Vec::new());
         for (number, cost) in self.gates_of(lane) {
             let gate = &self.dispatch.gates()[number];
-            let is_queued = |limit: &SharedLimit| limit.limiter == number && self.is_closed(limit.member);
+            let is_queued = |limit: &SharedLimit| limit.limiter == number && self.is_closed_to(limit.member, lane);
             let parked = parked_at == Some(number) || lane.shared.iter().any(is_queued);
             let reasons = if parked { &mut first } else { &mut others };
             reasons.extend(self.pause_note(gate).map(|note| WaitReason::Paused {
@@ -178,24 +178,24 @@ impl Core {
                 },
                 note: note.clone(),
             }));
-            reasons.extend(self.limit_wait(gate, cost, parked).map(WaitReason::Limit));
+            reasons.extend(self.limit_wait(gate, lane, cost, parked).map(WaitReason::Limit));
         }
         first.append(&mut others);
         first
     }
 
-    pub(super) fn limit_wait(&self, gate: &Gate, cost: u32, parked: bool) -> Option<LimitWait> {
-        let now = self.meta.now;
+    pub(super) fn limit_wait(&self, gate: &Gate, lane: &Lane, cost: u32, parked: bool) -> Option<LimitWait> {
+        let (now, is_booked) = (self.meta.now, gate.is_booked_for(lane));
         let (cause, opens_at) = if gate.exceeds_burst(cost) {
             (LimitCause::TooCostly, 0)
         } else if gate.reported_throttle() > gate.shut_until {
             (LimitCause::Throttled, gate.throttled_until)
-        } else if gate.shut_until > 0 {
+        } else if gate.shut_until > 0 && (!is_booked || gate.is_shut_for_booking()) {
             (LimitCause::Rate, gate.shut_until)
-        } else if self.is_full(gate) {
+        } else if self.is_full(gate) || (!is_booked && self.is_fully_booked(gate)) {
             (LimitCause::Full, 0)
-        } else if gate.admits_at(cost) > now {
-            (LimitCause::Rate, gate.admits_at(cost))
+        } else if gate.admits_lane_at(lane, cost) > now {
+            (LimitCause::Rate, gate.admits_lane_at(lane, cost))
         } else if parked && gate.is_shared_limiter() && (gate.is_reserving() || gate.sharing_timer().is_some()) {
             // The remaining capacity is reserved for an earlier tenant.
             (LimitCause::Full, gate.sharing_timer().unwrap_or(0))

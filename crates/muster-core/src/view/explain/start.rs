@@ -45,7 +45,7 @@ impl Core {
         let before = self.lane_position(number).map_or(0, |position| position.before);
         for (gate_number, cost) in self.gates_of(&self.dispatch.lanes()[job.lane]) {
             let gate = &self.dispatch.gates()[gate_number];
-            if self.is_paused(gate) || gate.exceeds_burst(cost) || self.is_full(gate) {
+            if self.is_paused(gate) || gate.exceeds_burst(cost) || self.is_full(gate) || gate.booking().is_some() {
                 return None;
             }
             if gate.throttled_until >= at {

@@ -191,6 +191,12 @@ impl Model {
                     shared: true,
                 })
             }
+            Row::Gate(row) if row.overtaking.as_ref().is_some_and(|it| it.booking.is_some()) => Some(Limiter {
+                level: row.level,
+                tenant: self.tenants.iter().find(|tenant| tenant.id == row.tenant)?.name.clone(),
+                name: row.name.clone(),
+                shared: false,
+            }),
             _ => None,
         });
         self.reserving = reserving.collect();

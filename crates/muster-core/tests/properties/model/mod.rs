@@ -56,7 +56,7 @@ pub struct Model {
     pub buckets: Vec<(Limiter, Bucket)>,
     /// The limit keys that workers reported as throttled, and until when.
     pub throttled: Vec<(Limiter, Timestamp)>,
-    /// The shared limiters that have reserved a start for one tenant, as copied from the state machine.
+    /// The limiters that have reserved a start for one tenant or booked one for a job, as copied from the state machine.
     pub reserving: Vec<Limiter>,
     /// The ordering keys that are blocked by a dead job.
     pub holds: Vec<Hold>,

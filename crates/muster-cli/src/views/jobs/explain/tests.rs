@@ -95,8 +95,8 @@ expected      unknown";
 }
 
 #[test]
-fn shared_limit_below_its_concurrency_is_described_as_reserved() {
-    for concurrency in [0, 2] {
+fn limit_below_its_concurrency_is_described_as_reserved() {
+    for (is_shared, concurrency, running) in [(true, 0, 1), (true, 2, 1), (false, 1, 0)] {
         let wait = LimitWait {
             level: LimitLevel::Key,
             name: "api".into(),
@@ -105,14 +105,16 @@ fn shared_limit_below_its_concurrency_is_described_as_reserved() {
             rule: Some(Limit::new(LimitSelector::new(LimitLevel::Key, "api")).concurrency(concurrency)),
             cost: 1,
             tokens: None,
-            running: 1,
+            running,
             waiting: 3,
             parked: true,
             holders: Vec::new(),
         };
-        let text = limit("limit", &wait, at(100));
+        let text = limit(&wait, is_shared, at(100));
         assert!(
-            text.contains("1 running, and the rest is reserved for other tenants"),
+            text.contains(&format!(
+                "{running} running, and the rest is reserved for other waiting jobs"
+            )),
             "{text}"
         );
     }

@@ -70,7 +70,10 @@ impl Core {
         for (state, count) in jobs {
             self.count_shared(number, state, -count);
         }
+        let head = self.dispatch.lanes[number].head;
+        self.move_listed_head(number, head, None);
         let before = std::mem::replace(&mut self.dispatch.lanes[number].shared, limits.into());
+        self.move_listed_head(number, None, head);
         for (state, count) in jobs {
             self.count_shared(number, state, count);
         }

@@ -7,7 +7,7 @@ use super::{BY_RUNNING, BY_TOKENS, Rank, SharedLimit};
 use crate::collections::refs::{ClassRef, GateRef, LaneRef, TenantRef};
 use crate::core::Core;
 use crate::dispatch::gates::gate::Gate;
-use crate::dispatch::lane::LaneState;
+use crate::dispatch::lane::{Lane, LaneState};
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::Millis;
 use crate::storage::row::SharedOrder;
@@ -36,24 +36,24 @@ impl Core {
         ]
     }
 
-    /// Returns how many of a tenant's jobs a shared limit admits now.
+    /// Returns how many of a lane's jobs a shared limit admits now.
     ///
     /// A tenant that has just had its turn is admitted even if the limiter is saving tokens. Otherwise it would rejoin the
     /// queue at its head and get the same turn again, without end.
-    pub(super) fn starts_admitted(&self, limit: SharedLimit) -> u64 {
+    pub(in crate::dispatch::gates) fn starts_admitted(&self, lane: &Lane, limit: SharedLimit) -> u64 {
         let (limiter, member) = (&self.dispatch.gates[limit.limiter], &self.dispatch.gates[limit.member]);
-        let has_turn = member.has_reservation() || member.sharing().unused_turn_at == Some(self.entry.index);
+        let has_turn = member.has_reservation_for(lane) || member.sharing().unused_turn_at == Some(self.entry.index);
         if limiter.shut_until == 0 || has_turn {
-            self.starts_left(limit)
+            self.starts_left(lane, limit)
         } else {
             0
         }
     }
 
-    /// Returns how many of a tenant's jobs a shared limit would admit if it were not saving tokens for another tenant.
-    fn starts_left(&self, limit: SharedLimit) -> u64 {
+    /// Returns how many of a lane's jobs a shared limit would admit if it were not saving tokens for another tenant.
+    fn starts_left(&self, lane: &Lane, limit: SharedLimit) -> u64 {
         let (limiter, member) = (&self.dispatch.gates[limit.limiter], &self.dispatch.gates[limit.member]);
-        let [jobs, tokens] = self.capacity(limiter, limit.cost, limiter.reserved_against(member));
+        let [jobs, tokens] = self.capacity(limiter, limit.cost, limiter.reserved_against(member, lane));
         if limiter.throttled_until == 0 {
             jobs.min(tokens)
         } else {
@@ -63,8 +63,8 @@ impl Core {
 
     /// Returns whether one of a lane's shared limits has no start left for it.
     pub(in crate::dispatch) fn has_exhausted_shared_limit(&self, lane: LaneRef) -> bool {
-        let mut limits = self.dispatch.lanes[lane].shared.iter();
-        limits.any(|limit| self.starts_left(*limit) == 0)
+        let lane = &self.dispatch.lanes[lane];
+        lane.shared.iter().any(|limit| self.starts_left(lane, *limit) == 0)
     }
 
     /// Queues the tenant of a selected lane at the lane's scarcest shared limit, if that limit admits fewer starts than
@@ -81,15 +81,16 @@ impl Core {
         });
         let scarce = lane.shared.iter().filter_map(|limit| {
             let queued = self.dispatch.gates[limit.limiter].sharing().queued() as u64;
-            let has_turn = self.dispatch.gates[limit.member].has_reservation();
+            let has_turn = self.dispatch.gates[limit.member].has_reservation_for(lane);
             let wanted = if free == 0 || has_turn { 1 } else { free + queued };
-            let admitted = self.starts_admitted(*limit);
+            let admitted = self.starts_admitted(lane, *limit);
             (admitted < wanted).then_some(((admitted, Reverse(queued)), *limit))
         });
-        let Some((_, SharedLimit { limiter, member, .. })) = scarce.min_by_key(|(scarcity, _)| *scarcity) else {
+        let Some((_, limit)) = scarce.min_by_key(|(scarcity, _)| *scarcity) else {
             return false;
         };
-        let Some(job) = self.first_of(lane.tenant, number) else {
+        let SharedLimit { limiter, member, .. } = limit;
+        let Some(job) = self.first_of(lane.tenant, self.lane_to_save_for(limit).unwrap_or(number)) else {
             return false;
         };
         let (job, time) = (
@@ -99,6 +100,7 @@ impl Core {
         self.effects
             .note(Effect::Shut, self.dispatch.gates[member].digest, job.0 as u64);
         self.change_gate(member, |gate| {
+            gate.clear_shut();
             gate.shut_for = Some(job);
             let order = &mut gate.sharing_mut().order;
             order.tokens = order.tokens.max(time);
@@ -110,6 +112,16 @@ impl Core {
         true
     }
 
+    /// Returns the lane of a member's booked job if the tenant should queue for it instead of a cheaper one, because the
+    /// limiter would otherwise never have enough tokens to reserve.
+    fn lane_to_save_for(&self, limit: SharedLimit) -> Option<LaneRef> {
+        let member = &self.dispatch.gates[limit.member];
+        let has_turn = member.has_reservation() || member.sharing().unused_turn_at == Some(self.entry.index);
+        let has_rate = self.dispatch.gates[limit.limiter].limit.rate.is_some();
+        let is_needed = !has_turn && has_rate && member.booking()?.cost > limit.cost;
+        self.booked_lane(limit.member).filter(|_| is_needed)
+    }
+
     /// Removes a tenant from the queue of a limiter, and offers its jobs to the workers again.
     pub(super) fn leave_queue(&mut self, member: GateRef) {
         self.change_gate(member, Gate::clear_shut);
@@ -118,7 +130,7 @@ impl Core {
     pub(super) fn ranks_of(&self, member: GateRef) -> [Rank; 2] {
         let gate = &self.dispatch.gates[member];
         let (tenant, order) = (gate.key.tenant, &gate.sharing().order);
-        if gate.has_reservation() {
+        if gate.has_reservation() && (gate.booking().is_none() || gate.is_shut_for_booking()) {
             return [(0, 0, tenant, member); 2];
         }
         [self.per_weight(tenant, gate.running), order.tokens].map(|usage| (usage, order.starts, tenant, member))
@@ -205,14 +217,16 @@ impl Core {
     pub(in crate::dispatch) fn charge_shared_limits(&mut self, lane: LaneRef) {
         for at in 0..self.dispatch.lanes[lane].shared.len() {
             let limit = self.dispatch.lanes[lane].shared[at];
-            self.end_reservation(limit.member);
+            if self.booked_lane(limit.member).is_none() {
+                self.end_reservation(limit.member);
+            }
             self.dispatch.gates[limit.member].sharing_mut().unused_turn_at = None;
             let (limiter, member) = (&self.dispatch.gates[limit.limiter], &self.dispatch.gates[limit.member]);
             let time = limiter.sharing().order.tokens.max(member.sharing().order.tokens);
             let starts = limiter.sharing().order.starts + 1;
             let cost = limiter.limit.rate.map_or(0, |_| limit.cost);
             let tokens = time.saturating_add(self.per_weight(member.key.tenant, cost));
-            let is_exhausted = self.starts_admitted(limit) == 0;
+            let is_exhausted = self.starts_admitted(&self.dispatch.lanes[lane], limit) == 0;
             self.change_gate(limit.member, |gate| {
                 let order = &mut gate.sharing_mut().order;
                 (order.tokens, order.starts) = (tokens, starts);

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Rank, SharedLimit};
+use super::Rank;
 use crate::collections::refs::{GateRef, LaneRef};
 use crate::core::Core;
 use crate::dispatch::gates::gate::{CLUSTER, Gate};
@@ -87,6 +87,11 @@ impl Gate {
         matches!(self.sharing().order.reservation, Some(Reservation::Granted { .. }))
     }
 
+    /// Returns whether a member has a reserved start that a lane may use, because it is not booked for another job.
+    pub(super) fn has_reservation_for(&self, lane: &Lane) -> bool {
+        self.has_reservation() && (self.booking().is_none() || self.is_booked_for(lane))
+    }
+
     /// Returns whether a limiter withholds starts for some tenants.
     pub(crate) fn is_reserving(&self) -> bool {
         self.reserved().jobs > 0
@@ -99,9 +104,9 @@ impl Gate {
         Reserved { jobs, tokens }
     }
 
-    /// Returns the starts that a limiter has reserved and that `member` cannot use.
-    pub(super) fn reserved_against(&self, member: &Self) -> Reserved {
-        if member.has_reservation() {
+    /// Returns the starts that a limiter has reserved and that a lane of `member` cannot use.
+    pub(super) fn reserved_against(&self, member: &Self, lane: &Lane) -> Reserved {
+        if member.has_reservation_for(lane) {
             return Reserved::default();
         }
         self.reserved()
@@ -112,6 +117,11 @@ impl Gate {
         let is_part = |part: u32, limit: u32| part <= limit.div_ceil(2) && part < limit;
         (self.limit.concurrency == 0 || is_part(reserved.jobs, self.limit.concurrency))
             && self.limit.rate.is_none_or(|rate| is_part(reserved.tokens, rate.burst))
+    }
+
+    /// Returns whether a limiter can withhold one start that costs `cost` tokens, and still admit other jobs.
+    pub(in crate::dispatch::gates) fn can_spare_one(&self, cost: u32) -> bool {
+        self.can_spare(Reserved::default().with(cost))
     }
 }
 
@@ -146,12 +156,17 @@ impl Core {
         }
     }
 
-    /// Requests a reservation for a tenant that has missed its turn.
-    pub(super) fn request_reservation(&mut self, limit: SharedLimit) {
-        if !self.dispatch.gates[limit.member].has_reservation() {
-            self.set_reservation(limit.member, Some(Reservation::Requested { cost: limit.cost }));
+    /// Requests a reservation for a tenant that has missed its turn. If its member has a booking, the reservation is for
+    /// the booked job.
+    pub(in crate::dispatch::gates) fn request_reservation(&mut self, member: GateRef, cost: u32) {
+        let gate = &self.dispatch.gates[member];
+        let (limiter, booked) = (gate.sharing().limiter, gate.booking().map(|booking| booking.cost));
+        let reservation = gate.sharing().order.reservation;
+        if !matches!(reservation, Some(Reservation::Granted { cost, .. }) if booked <= Some(cost)) {
+            let cost = booked.unwrap_or(cost);
+            self.set_reservation(member, Some(Reservation::Requested { cost }));
         }
-        self.grant_reservations(limit.limiter);
+        self.grant_reservations(limiter);
     }
 
     fn set_reservation(&mut self, member: GateRef, reservation: Option<Reservation>) {
@@ -243,10 +258,7 @@ impl Core {
     fn can_use_reservation(&self, lane: &Lane, member: GateRef) -> bool {
         let is_blocking = |(number, cost): (GateRef, u32)| {
             let gate = &self.dispatch.gates[number];
-            gate.exceeds_burst(cost)
-                || gate.throttled_until != 0
-                || self.is_paused(gate)
-                || (number == CLUSTER && self.is_closed(number))
+            gate.exceeds_burst(cost) || self.is_halted(gate) || (number == CLUSTER && self.is_closed(number))
         };
         lane.available() > 0
             && !lane.classes.is_empty()
@@ -259,26 +271,28 @@ impl Core {
         let limiter = &self.dispatch.gates[number];
         let turn = self.first_member(number).and_then(|member| self.turn_of(member));
         !limiter.can_spare(limiter.reserved())
-            || turn.is_some_and(|(_, limit)| {
-                let reserved = limiter.reserved_against(&self.dispatch.gates[limit.member]);
+            || turn.is_some_and(|(lane, limit)| {
+                let reserved = limiter.reserved_against(&self.dispatch.gates[limit.member], &self.dispatch.lanes[lane]);
                 limiter.exceeds_burst(limit.cost.saturating_add(reserved.tokens))
             })
     }
 
     /// Returns whether one of the tenant's own limits blocks a lane, because other jobs used it while the lane was queued.
     pub(super) fn waits_for_own_limit(&self, lane: LaneRef) -> bool {
-        self.gates_of(&self.dispatch.lanes[lane]).any(|(number, cost)| {
+        let lane = &self.dispatch.lanes[lane];
+        self.gates_of(lane).any(|(number, cost)| {
             let gate = &self.dispatch.gates[number];
             let is_own = number != CLUSTER && gate.sharing.is_none();
-            is_own && (self.is_closed(number) || gate.admits_at(cost) > self.meta.now)
+            is_own && (self.is_closed_to(number, lane) || gate.admits_lane_at(lane, cost) > self.meta.now)
         })
     }
 
     /// Returns whether a lane has to wait for its turn at a shared limiter other than `limiter`. A limiter that has
     /// reserved more than it can spare does not count, because two tenants could then wait for each other.
     pub(super) fn waits_for_other_limiter(&self, lane: LaneRef, limiter: GateRef) -> bool {
-        let others = self.dispatch.lanes[lane].shared.iter();
-        let others = others.filter(|limit| limit.limiter != limiter && self.starts_admitted(**limit) == 0);
+        let lane = &self.dispatch.lanes[lane];
+        let others = lane.shared.iter();
+        let others = others.filter(|limit| limit.limiter != limiter && self.starts_admitted(lane, **limit) == 0);
         let mut others = others.map(|limit| &self.dispatch.gates[limit.limiter]).peekable();
         others.peek().is_some() && others.all(|gate| gate.throttled_until == 0 && gate.can_spare(gate.reserved()))
     }

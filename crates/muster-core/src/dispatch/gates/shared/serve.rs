@@ -139,10 +139,9 @@ impl Core {
             self.give_turn(member);
             return None;
         };
-        if self.starts_admitted(limit) == 0 {
-            let tokens = limit
-                .cost
-                .saturating_add(gate.reserved_against(&self.dispatch.gates[member]).tokens);
+        if self.starts_admitted(&self.dispatch.lanes[lane], limit) == 0 {
+            let reserved = gate.reserved_against(&self.dispatch.gates[member], &self.dispatch.lanes[lane]);
+            let tokens = limit.cost.saturating_add(reserved.tokens);
             match (!gate.exceeds_burst(tokens)).then(|| gate.admits_at(tokens)) {
                 Some(at) if at > self.meta.now => self.shut(limiter, at, None),
                 // Only reserved starts remain.
@@ -153,7 +152,7 @@ impl Core {
         let Some(class) = self.class_with_free_slots(lane) else {
             if self.gather_for(member, lane) || !self.wait_for_slot(limiter) {
                 self.give_turn(member);
-                self.request_reservation(limit);
+                self.request_reservation(member, limit.cost);
             }
             return None;
         };
@@ -174,7 +173,7 @@ impl Core {
         }
         self.give_turn(member);
         if self.waits_for_own_limit(lane) || self.waits_for_other_limiter(lane, limiter) {
-            self.request_reservation(limit);
+            self.request_reservation(member, limit.cost);
         }
         // The turn belongs to the tenant, so a more urgent job that has arrived since then takes it.
         while self.tenant_is_open(tenant) && !self.is_stopped_by_cluster_limit(class) {
@@ -245,14 +244,14 @@ impl Core {
         let open = &self.dispatch.gates.open;
         open.stalled.values().chain(open.due.values()).any(|limiter| {
             let turn = self.first_member(*limiter).and_then(|member| self.turn_of(member));
-            let Some((lane, _)) = turn.filter(|(_, limit)| self.starts_admitted(*limit) > 0) else {
+            let turn = turn.map(|(lane, limit)| (&self.dispatch.lanes[lane], limit));
+            let Some((lane, _)) = turn.filter(|(lane, limit)| self.starts_admitted(lane, *limit) > 0) else {
                 return false;
             };
             if self.dispatch.gates[*limiter].sharing().order.skips {
                 let accepts = |route: &Route| route.key.slots <= slots && route.classes.contains(&class);
                 return self.dispatch.waiting_routes(*limiter).any(accepts);
             }
-            let lane = &self.dispatch.lanes[lane];
             lane.slots <= slots && lane.classes.contains(&class)
         })
     }

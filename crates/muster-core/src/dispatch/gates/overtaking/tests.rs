@@ -1,0 +1,185 @@
+//! Tests of when a limiter books a start, and when it must not. The property tests cover the bound on waiting.
+
+use super::booking::BOOKING_PAUSE;
+use super::choose::BOOKING_TERM;
+use crate::testing::*;
+use crate::*;
+
+/// Returns a job that does not time out.
+fn keyed(id: u128, keys: &[&str]) -> JobSpec {
+    let mut spec = with_keys(job(id), keys);
+    spec.options.attempt_timeout = 0;
+    spec
+}
+
+fn render(spec: JobSpec) -> JobSpec {
+    let kind = "render".into();
+    JobSpec { kind, ..spec }
+}
+
+/// Finishes a job a second later, and returns the jobs that start.
+fn finish(bed: &mut Harness, id: u128) -> Vec<u128> {
+    bed.now += 1_000;
+    bed.end(id, succeeded());
+    bed.started()
+}
+
+/// Returns a harness with a concurrency of 1 for each key, in which the jobs 10 and 20 run. Job 1 needs both of their
+/// keys, and is followed by the jobs from 11 with the key `x` and those from 21 with the key `y`.
+fn with_two_busy_keys(level: u32) -> Harness {
+    let mut bed = Harness::at_level(level);
+    bed.limit(LimitLevel::Key, "*", None, 1);
+    bed.open(1, 100);
+    for spec in [keyed(10, &["x"]), keyed(20, &["y"]), keyed(1, &["x", "y"])] {
+        bed.enqueue(spec);
+    }
+    for id in 1..8 {
+        bed.enqueue(keyed(10 + id, &["x"]));
+        bed.enqueue(keyed(20 + id, &["y"]));
+    }
+    bed
+}
+
+/// Lets job 1 be overtaken at both keys, so that `x` books its start.
+fn with_booking() -> Harness {
+    let mut bed = with_two_busy_keys(LEVEL_MAX);
+    assert_eq!([10, 20, 11].map(|id| finish(&mut bed, id)), [&[11][..], &[21], &[]]);
+    bed
+}
+
+#[test]
+fn overtaken_job_gets_the_booked_start() {
+    let mut bed = with_booking();
+    let causes = |id| {
+        let reasons = bed.core.explain(TenantId(1), JobId(id)).unwrap().reasons;
+        let limits = reasons.into_iter().map(|reason| match reason {
+            WaitReason::Limit(wait) => (wait.name, wait.cause),
+            other => panic!("{other:?}"),
+        });
+        limits.collect::<Vec<_>>()
+    };
+    assert_eq!(causes(1), [("y".into(), LimitCause::Full)]);
+    assert_eq!(causes(12), [("x".into(), LimitCause::Full)]);
+    assert_eq!(finish(&mut bed, 21), [1]);
+    assert_eq!(finish(&mut bed, 1), [12, 22]);
+}
+
+#[test]
+fn nothing_is_booked_or_stored_before_feature_level_6() {
+    let mut bed = with_two_busy_keys(5);
+    assert_eq!([10, 20, 11].map(|id| finish(&mut bed, id)), [[11], [21], [12]]);
+    assert!(!bed.core.rows().iter().any(|row| matches!(row, Row::Gate(_))));
+}
+
+#[test]
+fn fast_limiter_does_not_wait_for_a_slow_one() {
+    let mut bed = with_two_busy_keys(LEVEL_MAX);
+    assert_eq!(finish(&mut bed, 20), [21]);
+    for id in 10..15 {
+        assert_eq!(finish(&mut bed, id), [id + 1]);
+    }
+    assert_eq!((finish(&mut bed, 21), finish(&mut bed, 15)), (vec![], vec![1]));
+}
+
+#[test]
+fn job_that_waits_behind_an_earlier_one_gets_no_booking() {
+    let mut bed = with_two_busy_keys(LEVEL_MAX);
+    for id in 10..17 {
+        assert_eq!(finish(&mut bed, id), [id + 1]);
+    }
+}
+
+#[test]
+fn booking_expires_if_the_other_limiter_is_slower_than_before() {
+    let mut bed = with_booking();
+    assert_eq!((bed.tick(), bed.started()), (BOOKING_TERM + 1_000, vec![12]));
+    assert_eq!((finish(&mut bed, 21), finish(&mut bed, 12)), (vec![], vec![1]));
+}
+
+#[test]
+fn booking_ends_with_its_job() {
+    let mut bed = with_booking();
+    let (tenant, job) = ("default".into(), JobId(1));
+    bed.one(Command::Cancel { tenant, job });
+    assert_eq!(bed.started(), [12]);
+}
+
+/// Returns a harness in which job 1 needs the key `x` and the only slot of another worker, which is busy. The jobs from
+/// 10 need only the key, and `concurrency` of them run.
+fn with_busy_worker(concurrency: u32) -> Harness {
+    let mut bed = Harness::new();
+    bed.limit(LimitLevel::Key, "x", None, concurrency);
+    bed.open(1, 100);
+    let mut busy = hello(2, bed.index);
+    busy.class.kinds[0].kind = "render".into();
+    bed.one(Command::OpenSession(Box::new(busy)));
+    bed.report(2, vec![], 1);
+    bed.enqueue(render(keyed(2, &[])));
+    bed.enqueue(render(keyed(1, &["x"])));
+    let jobs = (10..20).map(|id| Command::Enqueue(Box::new(keyed(id, &["x"]))));
+    bed.all(jobs.collect());
+    bed
+}
+
+#[test]
+fn limit_of_one_waits_briefly_for_a_busy_worker() {
+    let mut bed = with_busy_worker(1);
+    assert_eq!(finish(&mut bed, 10), []);
+    assert_eq!((bed.tick(), bed.started()), (BOOKING_TERM, vec![11]));
+    assert_eq!(finish(&mut bed, 11), [12]);
+    bed.now += BOOKING_PAUSE;
+    assert_eq!(finish(&mut bed, 12), []);
+    bed.report(2, vec![], 2);
+    assert_eq!(bed.started(), [1]);
+}
+
+#[test]
+fn larger_limit_keeps_one_start_for_a_busy_worker() {
+    let mut bed = with_busy_worker(2);
+    assert_eq!((finish(&mut bed, 10), finish(&mut bed, 11)), (vec![], vec![12]));
+    for _ in 0..5 {
+        bed.tick();
+        assert_eq!(bed.started(), []);
+    }
+    bed.report(2, vec![], 2);
+    assert_eq!(bed.started(), [1]);
+}
+
+#[test]
+fn booking_ends_with_the_last_worker_of_its_job() {
+    let mut bed = with_busy_worker(1);
+    assert_eq!(finish(&mut bed, 10), []);
+    bed.one(Command::CloseSession { session: SessionId(2) });
+    assert_eq!(bed.started(), [11]);
+}
+
+#[test]
+fn job_behind_a_backlog_of_its_workers_gets_no_booking() {
+    let mut bed = with_busy_worker(1);
+    let mut urgent = render(keyed(3, &[]));
+    urgent.priority = Priority::Critical;
+    bed.enqueue(urgent);
+    assert_eq!([10, 11, 12].map(|id| finish(&mut bed, id)), [[11], [12], [13]]);
+}
+
+#[test]
+fn queues_share_a_limit_by_their_weights() {
+    let mut bed = Harness::new();
+    bed.limit(LimitLevel::Key, "x", None, 1);
+    for (first, queue, weight) in [(100, "light", 10), (200, "heavy", 90)] {
+        let (tenant, queue) = (Name::from("default"), Name::from(queue));
+        let jobs = (first..first + 50).map(|id| JobSpec {
+            queue: queue.clone(),
+            ..keyed(id, &["x"])
+        });
+        bed.all(jobs.map(|spec| Command::Enqueue(Box::new(spec))).collect());
+        bed.one(Command::SetQueueWeight { tenant, queue, weight });
+    }
+    bed.open(1, 100);
+    let mut starts = bed.started();
+    while starts.len() < 40 {
+        starts.extend(finish(&mut bed, *starts.last().unwrap()));
+    }
+    let light = starts.iter().filter(|id| **id < 200).count();
+    assert!((3..=6).contains(&light), "{starts:?}");
+}
