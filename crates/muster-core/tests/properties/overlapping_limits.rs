@@ -1,10 +1,11 @@
-//! Tests jobs that need several shared limits: assignment comes to rest, replicas agree, and every job starts.
+//! Tests jobs that need several limits: assignment comes to rest, replicas agree, and every job starts.
 
 use std::collections::VecDeque;
 
 use muster_core::{
-    AttemptOutcome, AttemptReport, Command, CommandBatch, Event, JobId, JobLimits, JobOptions, LEVEL_MAX, LimitKey,
-    LimitLevel, LimitRule, LimitSelector, Name, Priority, RateLimit, Reply, SessionId, TenantSettings,
+    AttemptOutcome, AttemptReport, Command, CommandBatch, Event, JobError, JobId, JobLimits, JobOptions, JobState,
+    LEVEL_MAX, LimitKey, LimitLevel, LimitRule, LimitSelector, Name, Priority, RateLimit, Reply, SessionId,
+    TenantSettings,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -25,6 +26,22 @@ struct Job {
     costs: Vec<u32>,
     slots: u32,
     is_urgent: bool,
+    queue: usize,
+}
+
+/// A change that can make a reserved or booked start useless.
+#[derive(Clone, Debug)]
+enum Disruption {
+    /// Cancels the job with this position among all jobs.
+    Cancel(u128),
+    /// Pauses or resumes queue 1 of tenant 0.
+    Pause(bool),
+    /// Sets the weight of queue 1 of tenant 0.
+    Weigh(u32),
+    /// Changes the limit of a key.
+    Limit(usize, (u32, u32)),
+    /// Makes the next finished job report that a key is throttled.
+    Throttle(usize),
 }
 
 #[derive(Clone, Debug)]
@@ -33,18 +50,21 @@ struct Step {
     jobs: Vec<Job>,
     /// The number of running jobs that finish, oldest first.
     finished: usize,
+    disruption: Option<Disruption>,
 }
 
 #[derive(Clone, Debug)]
 struct Scenario {
     /// The tokens per minute and the concurrency of each key. 0 means unlimited.
     limits: Vec<(u32, u32)>,
+    /// Whether the limit of each key is shared.
+    shared: Vec<bool>,
     /// The level, tokens per minute and concurrency of each rule that is not shared.
     own_limits: Vec<(LimitLevel, (u32, u32))>,
     /// The weight and the guaranteed slots of each tenant.
     tenants: Vec<(u32, u32)>,
-    /// The only tenant, if any, and the slots of each worker. The first accepts every job.
-    workers: Vec<(Option<usize>, u32)>,
+    /// The only tenant and the only queue, if any, and the slots of each worker.
+    workers: Vec<(Option<usize>, Option<usize>, u32)>,
     steps: Vec<Step>,
 }
 
@@ -62,6 +82,7 @@ fn job() -> impl Strategy<Value = Job> {
         costs,
         slots,
         is_urgent,
+        queue: 0,
     })
 }
 
@@ -76,10 +97,15 @@ fn scenario() -> impl Strategy<Value = Scenario> {
     let level = prop::sample::select(vec![LimitLevel::Cluster, LimitLevel::Tenant, LimitLevel::Key]);
     let own_limits = vec((level, prop_oneof![limit(), (Just(0), 1..4u32)]), 0..3);
     let tenant = (1..4u32, prop_oneof![3 => Just(0), 1 => 1..3u32]);
-    let workers = vec((prop::option::of(0..TENANTS), 1..=SLOTS_MAX), 0..3);
+    let workers = vec((prop::option::of(0..TENANTS), Just(None), 1..=SLOTS_MAX), 0..3);
     let step = (prop_oneof![0..1_200u64, 0..15_000u64], vec(job(), 0..4), 0..3usize);
     let steps = vec(
-        step.prop_map(|(wait, jobs, finished)| Step { wait, jobs, finished }),
+        step.prop_map(|(wait, jobs, finished)| Step {
+            wait,
+            jobs,
+            finished,
+            disruption: None,
+        }),
         1..24,
     );
     (
@@ -92,11 +118,48 @@ fn scenario() -> impl Strategy<Value = Scenario> {
     )
         .prop_map(|(limits, own_limits, tenants, slots, others, steps)| Scenario {
             limits,
+            shared: vec![true; KEYS],
             own_limits,
             tenants,
-            workers: std::iter::once((None, slots)).chain(others).collect(),
+            workers: std::iter::once((None, None, slots)).chain(others).collect(),
             steps,
         })
+}
+
+/// Generates a backlog of mostly one tenant, whose jobs overtake each other at limits and at the workers of two queues.
+fn backlog() -> impl Strategy<Value = Scenario> {
+    let job = (job(), prop::bool::weighted(0.15), 0..2usize).prop_map(|(job, is_other, queue)| Job {
+        tenant: is_other.into(),
+        queue,
+        ..job
+    });
+    let limit = || prop_oneof![limit(), (Just(0), 1..4u32)];
+    let disruption = prop_oneof![
+        any::<u128>().prop_map(Disruption::Cancel),
+        any::<bool>().prop_map(Disruption::Pause),
+        (0..2u32).prop_map(|weight| Disruption::Weigh(50 * weight)),
+        (0..KEYS, limit()).prop_map(|(key, limit)| Disruption::Limit(key, limit)),
+        (0..KEYS).prop_map(Disruption::Throttle),
+    ];
+    let wait = prop_oneof![3 => 0..1_200u64, 1 => 0..15_000u64];
+    let step = (wait, vec(job, 0..4), 0..3usize, prop::option::weighted(0.2, disruption));
+    let step = step.prop_map(|(wait, jobs, finished, disruption)| Step {
+        wait,
+        jobs,
+        finished,
+        disruption,
+    });
+    let limits = (vec(limit(), KEYS), vec(prop::bool::weighted(0.3), KEYS));
+    (scenario(), limits, vec(SLOTS_MAX..6, 2), vec(step, 1..40)).prop_map(|(base, (limits, shared), slots, steps)| {
+        let of_queues = (0..).zip(slots).map(|(queue, slots)| (None, Some(queue), slots));
+        Scenario {
+            limits,
+            shared,
+            workers: of_queues.chain(base.workers[1..].iter().copied()).collect(),
+            steps,
+            ..base
+        }
+    })
 }
 
 fn name(number: usize) -> Name {
@@ -120,6 +183,7 @@ fn rule(level: LimitLevel, names: Name, shared: bool, (count, concurrency): (u32
 
 struct Cluster {
     core: CheckedCore,
+    shared: Vec<bool>,
     now: u64,
     jobs: u128,
     /// The total credits of each worker.
@@ -132,7 +196,7 @@ impl Cluster {
     fn new(scenario: &Scenario) -> Self {
         let mut commands = vec![Command::SetLevel { level: LEVEL_MAX }];
         for (key, limit) in scenario.limits.iter().enumerate() {
-            commands.push(rule(LimitLevel::Key, name(key), true, *limit));
+            commands.push(rule(LimitLevel::Key, name(key), scenario.shared[key], *limit));
         }
         for (level, limit) in &scenario.own_limits {
             commands.push(rule(*level, "*".into(), false, *limit));
@@ -148,16 +212,18 @@ impl Cluster {
                 create_only: true,
             });
         }
-        for (number, (tenant, slots)) in scenario.workers.iter().enumerate() {
+        for (number, (tenant, queue, slots)) in scenario.workers.iter().enumerate() {
             let mut spec = plain_session(SessionId(number as u128 + 1), *slots);
             spec.class.tenants = tenant.iter().copied().map(name).collect();
+            spec.class.queues = queue.iter().copied().map(name).collect();
             commands.push(Command::OpenSession(Box::new(spec)));
         }
         let mut cluster = Self {
             core: CheckedCore::new(),
+            shared: scenario.shared.clone(),
             now: 1_000_000,
             jobs: 0,
-            credits: scenario.workers.iter().map(|(_, slots)| u64::from(*slots)).collect(),
+            credits: scenario.workers.iter().map(|(.., slots)| u64::from(*slots)).collect(),
             running: VecDeque::new(),
         };
         cluster.apply(commands);
@@ -198,16 +264,46 @@ impl Cluster {
             ..JobOptions::default()
         };
         let mut spec = plain_job(JobId(self.jobs));
-        (spec.tenant, spec.options) = (name(job.tenant), options.into());
+        (spec.tenant, spec.queue, spec.options) = (name(job.tenant), name(job.queue), options.into());
         if job.is_urgent {
             spec.priority = Priority::High;
         }
         Command::Enqueue(Box::new(spec))
     }
 
+    fn disrupt(&mut self, disruption: &Disruption) -> Option<Command> {
+        let (tenant, queue, note) = (name(0), name(1), "".into());
+        match *disruption {
+            Disruption::Cancel(position) => {
+                let job = JobId(1 + position.checked_rem(self.jobs)?);
+                let row = self.core.resident_job(job)?;
+                (row.state == JobState::Available && row.spec.tenant == tenant)
+                    .then_some(Command::Cancel { tenant, job })
+            }
+            Disruption::Pause(paused) => Some(Command::PauseQueue {
+                tenant,
+                queue,
+                paused,
+                note,
+            }),
+            Disruption::Weigh(weight) => Some(Command::SetQueueWeight { tenant, queue, weight }),
+            Disruption::Limit(key, limit) => Some(rule(LimitLevel::Key, name(key), self.shared[key], limit)),
+            Disruption::Throttle(key) => {
+                self.running.front_mut()?.0.outcome = AttemptOutcome::Throttled {
+                    key: name(key),
+                    retry_after: 5_000,
+                    why: JobError::default(),
+                    shared: true,
+                };
+                None
+            }
+        }
+    }
+
     fn step(&mut self, step: &Step) {
         self.now += step.wait;
         let mut commands = vec![Command::Tick];
+        commands.extend(step.disruption.as_ref().and_then(|it| self.disrupt(it)));
         commands.extend(step.jobs.iter().map(|job| self.enqueue(job)));
         let finished: Vec<_> = self.running.drain(..step.finished.min(self.running.len())).collect();
         for (worker, credits) in self.credits.iter_mut().enumerate() {
@@ -220,6 +316,10 @@ impl Cluster {
             });
         }
         self.apply(commands);
+        // A limiter that stops saving tokens may still have to end an expired throttle.
+        if self.core.next_due().is_some_and(|due| due <= self.now) {
+            self.apply(vec![Command::Tick]);
+        }
         assert!(
             self.core.next_due().is_none_or(|due| due > self.now),
             "assignment has not come to rest"
@@ -228,14 +328,20 @@ impl Cluster {
 
     /// Finishes the running jobs, or else waits for the next timer, until no job is left.
     fn drain(&mut self) {
+        let resume = self.disrupt(&Disruption::Pause(false));
+        self.apply(resume.into_iter().collect());
         let deadline = self.now + self.jobs as u64 * 300_000;
         while self.core.live().total() > 0 {
             let wait = match self.running.len() {
                 0 => self.core.next_due().expect("a timer for the waiting jobs") - self.now,
                 _ => 0,
             };
-            let (jobs, finished) = (Vec::new(), usize::MAX);
-            self.step(&Step { wait, jobs, finished });
+            self.step(&Step {
+                wait,
+                jobs: Vec::new(),
+                finished: usize::MAX,
+                disruption: None,
+            });
             assert!(self.now <= deadline, "{:?} are still waiting", self.core.live());
         }
     }
@@ -246,6 +352,13 @@ proptest! {
 
     #[test]
     fn every_job_starts(scenario in scenario()) {
+        let mut cluster = Cluster::new(&scenario);
+        scenario.steps.iter().for_each(|step| cluster.step(step));
+        cluster.drain();
+    }
+
+    #[test]
+    fn every_job_of_a_disrupted_backlog_starts(scenario in backlog()) {
         let mut cluster = Cluster::new(&scenario);
         scenario.steps.iter().for_each(|step| cluster.step(step));
         cluster.drain();
