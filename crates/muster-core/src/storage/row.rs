@@ -666,6 +666,10 @@ pub struct Booking {
     pub turn: (u64, u64),
     /// The number of tokens.
     pub cost: u32,
+    /// When the start was booked.
+    pub since: Timestamp,
+    /// When the limiter next checks the booking.
+    pub review_at: Timestamp,
     /// When the booking expires.
     pub until: Timestamp,
 }

@@ -35,7 +35,7 @@ impl Core {
                 self.change_gate(gate, Gate::clear_shut);
             }
             if self.dispatch.gates[gate].booking().is_some_and(|it| it.job == job) {
-                self.end_booking(gate);
+                self.withdraw_booking(gate);
             }
         }
     }
@@ -194,6 +194,7 @@ impl Core {
             return true;
         };
         self.dispatch.gates[number].timer = 0;
+        self.review_booking(number);
         self.change_gate(number, |gate| {
             // The timer of an unused gate that is not closed was set for its removal, and its token bucket is full by now.
             if gate.closed_until() == 0 && gate.lanes == 0 {
@@ -211,7 +212,6 @@ impl Core {
                 gate.throttled_until = 0;
             }
         });
-        self.review_booking(number);
         match &self.dispatch.gates[number] {
             gate if gate.is_member() && gate.lanes == 0 => self.review_idle_member(number),
             _ => self.review_reservation(number),
@@ -285,9 +285,7 @@ impl Core {
         if old == new {
             return;
         }
-        if gate.booking().is_some() {
-            self.end_booking(number);
-        }
+        self.end_booking(number);
         let now = self.meta.now;
         self.change_gate(number, |gate| {
             gate.limit = new;

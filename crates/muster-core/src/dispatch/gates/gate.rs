@@ -257,7 +257,7 @@ impl Gate {
     /// no jobs use it, removes it once its token bucket is full.
     pub(crate) fn due(&self) -> Timestamp {
         let closed = self.closed_until();
-        let expiries = [self.sharing_timer(), self.booking().map(|booking| booking.until)];
+        let expiries = [self.sharing_timer(), self.booking().map(|booking| booking.review_at)];
         if let Some(expiry) = expiries.into_iter().flatten().min()
             && (closed == 0 || expiry < closed)
         {

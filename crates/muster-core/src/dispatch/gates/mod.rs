@@ -29,13 +29,16 @@ use std::ops::{Index, IndexMut};
 use crate::collections::refs::GateRef;
 use crate::collections::slab::Slab;
 use crate::collections::table::Table;
-use crate::protocol::ids::Timestamp;
+use crate::protocol::ids::{Millis, Timestamp};
 use crate::storage::row::RowKey;
 
 use self::shared::OpenLimiters;
 
 pub(crate) use self::gate::{CLUSTER, Gate, GateKey, Scope};
 pub(crate) use self::shared::SharedLimit;
+
+/// The pause after a reservation or booking that blocked all other jobs, as a multiple of the time for which it did.
+const PAUSE_FACTOR: Millis = 3;
 
 /// The table of all rate and concurrency limiters (gates), with their indexes and timers.
 #[derive(Debug, Default)]

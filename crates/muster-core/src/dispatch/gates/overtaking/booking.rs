@@ -3,14 +3,12 @@
 use super::choose::BOOKING_TERM;
 use crate::collections::refs::{GateRef, LaneRef};
 use crate::core::Core;
+use crate::dispatch::gates::PAUSE_FACTOR;
 use crate::dispatch::gates::gate::Gate;
 use crate::dispatch::lane::{Lane, LaneState};
 use crate::protocol::hash::Effect;
-use crate::protocol::ids::{Millis, Timestamp};
+use crate::protocol::ids::Timestamp;
 use crate::storage::row::Booking;
-
-/// The pause after an unused booking that blocked all other jobs.
-pub(super) const BOOKING_PAUSE: Millis = 3 * BOOKING_TERM;
 
 impl Gate {
     pub(crate) fn booking(&self) -> Option<&Booking> {
@@ -65,23 +63,47 @@ impl Core {
         }
     }
 
-    pub(super) fn book(&mut self, number: GateRef, booking: Booking) {
-        let digest = self.dispatch.gates[number].digest;
-        self.effects.note(Effect::Booked, digest, booking.job.0 as u64);
+    fn set_booking(&mut self, number: GateRef, booking: Booking) {
         self.change_gate(number, |gate| {
             gate.overtaking.get_or_insert_default().booking = Some(booking);
         });
+    }
+
+    pub(super) fn book(&mut self, number: GateRef, booking: Booking) {
+        let digest = self.dispatch.gates[number].digest;
+        self.effects.note(Effect::Booked, digest, booking.job.0 as u64);
+        self.set_booking(number, booking);
         if self.dispatch.gates[number].is_member() {
             self.request_reservation(number, booking.cost);
         }
     }
 
+    /// Returns whether a limiter's booking leaves no room for other jobs, or too few tokens for the next one.
+    fn is_blocked_by_booking(&self, number: GateRef, booking: &Booking) -> bool {
+        let gate = &self.dispatch.gates[number];
+        let next = self.lane_of_shut_job(number).filter(|_| !gate.is_shut_for_booking());
+        let next = next.and_then(|lane| {
+            self.gates_of(&self.dispatch.lanes[lane])
+                .find(|(own, _)| *own == number)
+        });
+        !gate.can_spare_one(booking.cost)
+            || next.is_some_and(|(_, cost)| gate.exceeds_burst(cost.saturating_add(booking.cost)))
+    }
+
     /// Lets all jobs use the start that a limiter had booked.
     pub(in crate::dispatch::gates) fn end_booking(&mut self, number: GateRef) {
+        let (Some(booking), now) = (self.dispatch.gates[number].booking(), self.meta.now) else {
+            return;
+        };
+        let blocked_for = if self.is_blocked_by_booking(number, booking) {
+            now.min(booking.until).saturating_sub(booking.since)
+        } else {
+            0
+        };
         self.change_gate(number, |gate| {
-            if let Some(record) = &mut gate.overtaking {
-                record.booking = None;
-            }
+            let record = gate.overtaking.get_or_insert_default();
+            record.booking = None;
+            record.books_from = now.saturating_add(blocked_for.saturating_mul(PAUSE_FACTOR));
             // The limiter may have been saving the booked tokens. A member keeps its position in the queue.
             if !gate.is_member() {
                 gate.clear_shut();
@@ -89,16 +111,31 @@ impl Core {
         });
     }
 
-    /// Ends a limiter's booking if it has expired.
+    /// Ends a limiter's booking if it has expired, and otherwise schedules its next review. A booking that blocks the other
+    /// jobs has one more term once its job no longer waits for a limiter.
     pub(in crate::dispatch::gates) fn review_booking(&mut self, number: GateRef) {
-        let (gate, now) = (&mut self.dispatch.gates[number], self.meta.now);
-        let Some(booking) = gate.booking().filter(|booking| booking.until <= now) else {
+        let (booking, now) = (self.dispatch.gates[number].booking(), self.meta.now);
+        let Some(mut booking) = booking.copied().filter(|booking| booking.review_at <= now) else {
             return;
         };
-        if !gate.can_spare_one(booking.cost) {
-            gate.overtaking.get_or_insert_default().books_from = now.saturating_add(BOOKING_PAUSE);
+        if booking.until <= now {
+            return self.end_booking(number);
         }
-        self.end_booking(number);
+        booking.review_at = booking.until.min(now.saturating_add(BOOKING_TERM));
+        let lane = self.booked_lane(number).map(|lane| &self.dispatch.lanes[lane]);
+        if self.is_blocked_by_booking(number, &booking) && !lane.is_some_and(|lane| self.waits_for_limiters(lane)) {
+            booking.until = booking.review_at;
+        }
+        self.set_booking(number, booking);
+    }
+
+    /// Takes a booking from its job. The start remains withheld until `end_stale_bookings` runs.
+    pub(in crate::dispatch::gates) fn withdraw_booking(&mut self, number: GateRef) {
+        if let Some(booking) = self.dispatch.gates[number].booking().copied() {
+            let turn = (u64::MAX, u64::MAX);
+            self.set_booking(number, Booking { turn, ..booking });
+            self.dispatch.gates.stale_bookings.push(number);
+        }
     }
 
     /// Ends the bookings of jobs that have started, or are no longer next in their lanes.

@@ -12,7 +12,7 @@ use crate::dispatch::lane::{Lane, Turn};
 use crate::protocol::ids::{Millis, Timestamp};
 use crate::storage::row::{Booking, Overtaking};
 
-/// The shortest time for which a start is booked.
+/// The shortest time for which a start is booked, and the interval at which a booking is reviewed.
 pub(super) const BOOKING_TERM: Millis = 10_000;
 /// The maximum number of overtaken lanes that a limiter examines before one start.
 const EXAMINED_MAX: Millis = 1_024;
@@ -61,7 +61,18 @@ impl Core {
                     && let Some(job) = self.first_of(self.dispatch.lanes[overtaken].tenant, overtaken)
                 {
                     let job = self.jobs[job].spec.id;
-                    self.book(number, Booking { job, turn, cost, until });
+                    let (since, review_at) = (now, now.saturating_add(BOOKING_TERM));
+                    self.book(
+                        number,
+                        Booking {
+                            job,
+                            turn,
+                            cost,
+                            since,
+                            review_at,
+                            until,
+                        },
+                    );
                     return true;
                 }
             }
@@ -112,6 +123,13 @@ impl Core {
         self.is_closed_to(number, lane)
             || self.dispatch.gates[number].admits_lane_at(lane, cost) > self.meta.now
             || shared.is_some_and(|limit| self.starts_admitted(lane, *limit) == 0)
+    }
+
+    /// Returns whether a lane's next job waits for the tokens or concurrency of a limiter, and is not throttled.
+    pub(super) fn waits_for_limiters(&self, lane: &Lane) -> bool {
+        let gates = &self.dispatch.gates;
+        let is_lacking = |(number, cost): (GateRef, u32)| gates[number].lists_heads() && self.lacks(lane, number, cost);
+        self.gates_of(lane).any(is_lacking) && !self.gates_of(lane).any(|(number, _)| self.is_halted(&gates[number]))
     }
 
     /// Returns until when `gate` should wait for `other` to admit a lane's next job, or `None` if `other` may be slower, or

@@ -5,7 +5,7 @@
 //! limiters keep opening at different times. The limiter then *books* a start for that job, which other jobs cannot use.
 //!
 //! This applies to the limiters of keys, kinds and queues, and to the members of shared limiters. The limiters of tenants
-//! and of the cluster stop all of a tenant's jobs together, so no job is overtaken there.
+//! and of the cluster have no wait lists, so they cannot admit one job and block the others.
 
 mod booking;
 mod check;
@@ -49,7 +49,8 @@ impl Core {
         while let Some(gate_number) = self.next_listing_gate(&self.dispatch.lanes[number], &mut at) {
             let gates = &mut self.dispatch.gates;
             let gate = &mut gates.slab[gate_number];
-            if let Some(turn) = before {
+            // A job that moves to another lane may already be listed with that lane.
+            if let Some(turn) = before.filter(|turn| gate.heads.get(turn) == Some(&number)) {
                 gate.heads.remove(&turn);
             }
             if let Some(turn) = after {

@@ -1,6 +1,5 @@
 //! Tests of when a limiter books a start, and when it must not. The property tests cover the bound on waiting.
 
-use super::booking::BOOKING_PAUSE;
 use super::choose::BOOKING_TERM;
 use crate::testing::*;
 use crate::*;
@@ -92,7 +91,8 @@ fn job_that_waits_behind_an_earlier_one_gets_no_booking() {
 #[test]
 fn booking_expires_if_the_other_limiter_is_slower_than_before() {
     let mut bed = with_booking();
-    assert_eq!((bed.tick(), bed.started()), (BOOKING_TERM + 1_000, vec![12]));
+    let ticks = [(); 2].map(|()| (bed.tick(), bed.started()));
+    assert_eq!(ticks, [(BOOKING_TERM, vec![]), (1_000, vec![12])]);
     assert_eq!((finish(&mut bed, 21), finish(&mut bed, 12)), (vec![], vec![1]));
 }
 
@@ -104,17 +104,23 @@ fn booking_ends_with_its_job() {
     assert_eq!(bed.started(), [12]);
 }
 
-/// Returns a harness in which job 1 needs the key `x` and the only slot of another worker, which is busy. The jobs from
-/// 10 need only the key, and `concurrency` of them run.
-fn with_busy_worker(concurrency: u32) -> Harness {
+/// Returns a harness with an idle worker, and a worker for the kind `render` whose only slot is busy.
+fn with_workers() -> Harness {
     let mut bed = Harness::new();
-    bed.limit(LimitLevel::Key, "x", None, concurrency);
     bed.open(1, 100);
     let mut busy = hello(2, bed.index);
     busy.class.kinds[0].kind = "render".into();
     bed.one(Command::OpenSession(Box::new(busy)));
     bed.report(2, vec![], 1);
     bed.enqueue(render(keyed(2, &[])));
+    bed
+}
+
+/// Returns a harness in which job 1 needs the key `x` and the busy worker. The jobs from 10 need only the key, and
+/// `concurrency` of them run.
+fn with_busy_worker(concurrency: u32) -> Harness {
+    let mut bed = with_workers();
+    bed.limit(LimitLevel::Key, "x", None, concurrency);
     bed.enqueue(render(keyed(1, &["x"])));
     let jobs = (10..20).map(|id| Command::Enqueue(Box::new(keyed(id, &["x"]))));
     bed.all(jobs.collect());
@@ -127,10 +133,56 @@ fn limit_of_one_waits_briefly_for_a_busy_worker() {
     assert_eq!(finish(&mut bed, 10), []);
     assert_eq!((bed.tick(), bed.started()), (BOOKING_TERM, vec![11]));
     assert_eq!(finish(&mut bed, 11), [12]);
-    bed.now += BOOKING_PAUSE;
+    bed.now += 3 * BOOKING_TERM;
     assert_eq!(finish(&mut bed, 12), []);
     bed.report(2, vec![], 2);
     assert_eq!(bed.started(), [1]);
+}
+
+#[test]
+fn used_booking_that_blocked_all_jobs_is_followed_by_a_pause() {
+    let mut bed = with_busy_worker(1);
+    bed.enqueue(JobSpec {
+        priority: Priority::High,
+        ..render(keyed(3, &["x"]))
+    });
+    assert_eq!(finish(&mut bed, 10), []);
+    bed.now += 5_000;
+    bed.report(2, vec![], 2);
+    assert_eq!(bed.started(), [3]);
+    let (job, lease, outcome) = (JobId(3), bed.row(3).lease.unwrap().id, succeeded());
+    bed.report(2, vec![AttemptReport { job, lease, outcome }], 2);
+    assert_eq!((bed.started(), finish(&mut bed, 11)), (vec![11], vec![12]));
+    bed.now += 15_000;
+    assert_eq!(finish(&mut bed, 12), []);
+}
+
+#[test]
+fn small_booking_does_not_keep_blocking_a_costly_job() {
+    let mut bed = with_workers();
+    bed.limit(LimitLevel::Key, "x", Some((10, 1_000, 10)), 0);
+    bed.enqueue(render(keyed(1, &["x"])));
+    for id in 10..13 {
+        let mut costly = keyed(id, &["x"]);
+        costly.options.limits.keys[0].cost = 10;
+        bed.enqueue(costly);
+    }
+    let ticks = [(); 3].map(|()| (bed.tick(), bed.started()));
+    assert_eq!(ticks, [(1_000, vec![]), (BOOKING_TERM, vec![11]), (1_000, vec![12])]);
+}
+
+#[test]
+fn long_booking_ends_soon_if_its_job_lacks_only_a_worker() {
+    let mut bed = with_workers();
+    bed.limit(LimitLevel::Key, "*", None, 1);
+    for spec in [render(keyed(1, &["x", "y"])), keyed(10, &["x"]), keyed(11, &["x"])] {
+        bed.enqueue(spec);
+    }
+    bed.now += 3_600_000;
+    bed.enqueue(keyed(20, &["y"]));
+    assert_eq!((finish(&mut bed, 10), finish(&mut bed, 20)), (vec![], vec![]));
+    let ticks = [(); 2].map(|()| (bed.tick(), bed.started()));
+    assert_eq!(ticks, [(BOOKING_TERM - 1_000, vec![]), (BOOKING_TERM, vec![11])]);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use super::Rank;
 use crate::collections::refs::{GateRef, LaneRef};
 use crate::core::Core;
+use crate::dispatch::gates::PAUSE_FACTOR;
 use crate::dispatch::gates::gate::{CLUSTER, Gate};
 use crate::dispatch::lane::Lane;
 use crate::protocol::ids::Millis;
@@ -19,8 +20,6 @@ use crate::storage::row::Reservation;
 pub(super) const RESERVATION_TERM: Millis = 10_000;
 /// The age from which a reservation is not renewed while other tenants have requested one.
 pub(super) const TAKEOVER_AGE: Millis = 600_000;
-/// The pause after a reservation that blocked the other tenants, as a multiple of the time since its last renewal.
-const PAUSE_FACTOR: Millis = 3;
 
 /// A number of reserved starts and their tokens.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
