@@ -307,6 +307,8 @@ features! {
         ResumableSessions,
         /// A queue or kind can retain the results of the steps of its succeeded jobs.
         RetainedSteps,
+        /// The classes of workers take turns at a saturated limit of a tenant or the cluster.
+        RotatingClasses,
         /// A limit rule can span tenants.
         SharedLimits,
         /// A job that has stored steps keeps its side of an active rollout.

@@ -15,6 +15,7 @@ use crate::jobs::live::Run;
 use crate::jobs::prefetch::PREFETCH_GROUP;
 use crate::level::Feature;
 use crate::protocol::command::WorkerClass;
+use crate::protocol::hash::digest;
 use crate::protocol::ids::LeaseId;
 use crate::protocol::reply::{Assignment, Event};
 use crate::tenants::limit::LimitLevel;
@@ -44,8 +45,9 @@ impl Core {
                 return;
             }
             let mut hot = std::mem::take(&mut self.dispatch.pending);
-            // Sort the classes by the jobs that they accept, because their table positions can differ after a restore.
-            hot.sort_by(|a, b| self.dispatch.classes[*a].what.cmp(&self.dispatch.classes[*b].what));
+            if hot.len() > 1 {
+                self.order_classes(&mut hot);
+            }
             let mut waiting = hot.clone();
             while !waiting.is_empty() && self.entry.granted < GRANTS_MAX {
                 waiting.retain(|class| self.entry.granted >= GRANTS_MAX || self.take_turn(*class));
@@ -60,6 +62,20 @@ impl Core {
                 self.serve_shared_limiter();
             }
             is_paused = self.has_leased_enough_bytes();
+        }
+    }
+
+    /// Sorts classes by the jobs that they accept, because their table positions can differ after a restore.
+    ///
+    /// The limit of a tenant or the cluster often admits only one start per log entry. The order then begins with a
+    /// pseudorandom class, because the first class would otherwise get every start.
+    fn order_classes(&self, classes: &mut [ClassRef]) {
+        let what = |class: &ClassRef| &self.dispatch.classes[*class].what;
+        classes.sort_by_key(what);
+        if self.dispatch.rule_set.limits_tenants() && self.has(Feature::RotatingClasses) {
+            let all = &self.dispatch.class_of;
+            let first = all.keys().nth((digest(&self.entry.index) % all.len() as u64) as usize);
+            classes.rotate_left(classes.partition_point(|class| Some(what(class)) < first));
         }
     }
 

@@ -120,6 +120,12 @@ impl RuleSet {
         self.shared_len > 0
     }
 
+    /// Returns whether a rule limits the cluster or a whole tenant.
+    pub(super) fn limits_tenants(&self) -> bool {
+        let has_rules = |level| !self.levels[index(level, false)].is_empty();
+        has_rules(LimitLevel::Cluster) || has_rules(LimitLevel::Tenant)
+    }
+
     /// Returns the rule with exactly this selector.
     pub(crate) fn get(&self, selector: &LimitSelector) -> Option<&LimitRule> {
         self.levels[index(selector.level, selector.shared)]

@@ -215,6 +215,32 @@ fn job_behind_a_backlog_of_its_workers_gets_no_booking() {
 }
 
 #[test]
+fn limit_of_a_tenant_or_the_cluster_serves_every_class_of_workers() {
+    for (level, is_rate) in [LimitLevel::Tenant, LimitLevel::Cluster]
+        .into_iter()
+        .flat_map(|it| [(it, false), (it, true)])
+    {
+        let mut bed = with_workers();
+        bed.limit(
+            level,
+            "*",
+            is_rate.then_some((1, 1_000, 1)),
+            if is_rate { 0 } else { 2 },
+        );
+        bed.all((10..40).map(|id| Command::Enqueue(Box::new(keyed(id, &[])))).collect());
+        bed.enqueue(render(keyed(1, &[])));
+        bed.report(2, vec![], 2);
+        for id in 10..30 {
+            if bed.state(1) == Some(JobState::Available) {
+                finish(&mut bed, id);
+                bed.one(Command::Tick);
+            }
+        }
+        assert_eq!(bed.state(1), Some(JobState::Running), "{level:?}, rate: {is_rate}");
+    }
+}
+
+#[test]
 fn queues_share_a_limit_by_their_weights() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Key, "x", None, 1);
