@@ -44,6 +44,7 @@ impl Core {
                 self.postpone_turns();
                 return;
             }
+            self.mark_gathering_classes();
             let mut hot = std::mem::take(&mut self.dispatch.pending);
             if hot.len() > 1 {
                 self.order_classes(&mut hot);

@@ -12,6 +12,7 @@ use super::fleets::FleetId;
 use super::lane::LaneState;
 use crate::collections::refs::{ClassRef, LaneRef, SessionRef, TenantRef};
 use crate::core::Core;
+use crate::level::Feature;
 use crate::storage::row::GatherRow;
 
 /// The maximum number of sessions that are considered for reserving slots for a multi-slot job, in order of most free
@@ -140,6 +141,20 @@ impl Core {
         }
     }
 
+    /// Includes every class that is reserving slots in the next round of assignment.
+    ///
+    /// A start in another class can make the reservation futile. Whether its slots are used in the same round must not
+    /// depend on whether a blocked lane that is not parked yet has made the class pending.
+    pub(super) fn mark_gathering_classes(&mut self) {
+        for class in &self.dispatch.gathering {
+            if self.has(Feature::GathersJoinRounds)
+                && !std::mem::replace(&mut self.dispatch.classes[*class].pending, true)
+            {
+                self.dispatch.pending.push(*class);
+            }
+        }
+    }
+
     /// Parks the lanes of multi-slot jobs for which the worker class is reserving slots, if a limit or a pause blocks
     /// them, so that the reservation is recognised as futile.
     ///
@@ -180,7 +195,9 @@ impl Core {
             loop {
                 self.recheck_gather(class);
                 let mut lanes: Vec<LaneRef> = self.gather_lanes(class).collect();
-                lanes.retain(|lane| self.has_exhausted_shared_limit(*lane));
+                lanes.retain(|lane| {
+                    self.tenant_is_open(self.dispatch.lanes[*lane].tenant) && self.has_exhausted_shared_limit(*lane)
+                });
                 lanes.sort_by_key(|lane| self.dispatch.lanes[*lane].head);
                 if !lanes.into_iter().any(|lane| self.join_queue_if_scarce(lane, None)) {
                     break;

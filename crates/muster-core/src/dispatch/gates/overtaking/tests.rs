@@ -241,6 +241,40 @@ fn limit_of_a_tenant_or_the_cluster_serves_every_class_of_workers() {
 }
 
 #[test]
+fn replicas_agree_when_a_start_ends_a_gather() {
+    let mut bed = Harness::new();
+    bed.limit(LimitLevel::Key, "*", None, 1);
+    bed.open(1, 100);
+    for session in [2, 3] {
+        let mut spec = hello(session, bed.index);
+        spec.class.kinds[0].kind = "render".into();
+        bed.one(Command::OpenSession(Box::new(spec)));
+    }
+    bed.report(2, vec![], 4);
+    for (id, keys, slots) in [(1, &[][..], 2), (2, &["x"], 4), (3, &[], 2), (4, &["y"], 1)] {
+        let mut spec = render(keyed(id, keys));
+        spec.options.slots = slots;
+        bed.enqueue(spec);
+    }
+    // Job 4 is now blocked, but only a restored replica has parked it.
+    bed.enqueue(keyed(5, &["y"]));
+    let (session, results, credit_total) = (SessionId(3), vec![], 1);
+    let jobs = [keyed(6, &["x"]), keyed(7, &[])].map(|spec| Command::Enqueue(Box::new(spec)));
+    bed.all(
+        [
+            &jobs[..],
+            &[Command::Report {
+                session,
+                results,
+                credit_total,
+            }],
+        ]
+        .concat(),
+    );
+    assert_eq!(bed.started(), [6, 3, 7]);
+}
+
+#[test]
 fn queues_share_a_limit_by_their_weights() {
     let mut bed = Harness::new();
     bed.limit(LimitLevel::Key, "x", None, 1);
