@@ -68,16 +68,15 @@ impl Core {
 
     /// Sorts classes by the jobs that they accept, because their table positions can differ after a restore.
     ///
-    /// The limit of a tenant or the cluster often admits only one start per log entry. The order then begins with a
-    /// pseudorandom class, because the first class would otherwise get every start.
+    /// The limit of a tenant or the cluster often admits only one start per log entry. Each entry then has its own
+    /// pseudorandom order, because the first class would otherwise get every start.
     fn order_classes(&self, classes: &mut [ClassRef]) {
-        let what = |class: &ClassRef| &self.dispatch.classes[*class].what;
-        classes.sort_by_key(what);
-        if self.dispatch.rule_set.limits_tenants() && self.has(Feature::RotatingClasses) {
-            let all = &self.dispatch.class_of;
-            let first = all.keys().nth((digest(&self.entry.index) % all.len() as u64) as usize);
-            classes.rotate_left(classes.partition_point(|class| Some(what(class)) < first));
-        }
+        let is_shuffled = self.dispatch.rule_set.limits_tenants() && self.has(Feature::RotatingClasses);
+        let mask = is_shuffled.then(|| digest(&self.entry.index));
+        classes.sort_by_key(|class| {
+            let class = &self.dispatch.classes[*class];
+            (mask.map(|mask| class.digest ^ mask), &class.what)
+        });
     }
 
     fn has_leased_enough_bytes(&self) -> bool {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::fleets::FleetId;
 use crate::collections::refs::{ClassRef, LineRef, SessionRef, TenantRef};
 use crate::protocol::command::WorkerClass;
+use crate::protocol::hash::digest;
 use crate::protocol::ids::{Name, SessionId};
 
 /// The sort key of a session among the sessions of its class that have free slots: most free slots first, then fewest
@@ -21,6 +22,8 @@ pub(crate) type ReadyKey = (ClassRef, u32, LineRef);
 #[derive(Debug)]
 pub(crate) struct Class {
     pub(crate) what: Arc<WorkerClass>,
+    /// The hash of `what`.
+    pub(super) digest: u64,
     /// The fleet of this class: the group of worker classes that serve the same tenants, queues and kinds, within which
     /// fair shares apply.
     pub(crate) fleet: FleetId,
@@ -82,6 +85,7 @@ impl WidthGroup {
 impl Class {
     pub(crate) fn new(what: Arc<WorkerClass>, fleet: FleetId) -> Self {
         Self {
+            digest: digest(&*what),
             what,
             fleet,
             sessions: 0,

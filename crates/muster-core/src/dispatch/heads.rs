@@ -36,6 +36,9 @@ impl Core {
         let (tenant, lane_state) = (lane.tenant, lane.state);
         let classes = lane.classes.len();
         self.move_listed_head(number, before, head);
+        if let Some(turn) = head.filter(|_| join) {
+            self.withdraw_passed_bookings(number, before, turn);
+        }
         if before.is_none() {
             for i in 0..classes {
                 self.compete(tenant, self.dispatch.lanes[number].classes[i], join);

@@ -192,12 +192,15 @@ impl Core {
     /// the order in which their jobs would start.
     ///
     /// For the limiter of a queue, kind or limit key, these are the lanes in its wait list. The tenant and cluster
-    /// limiters block lanes without moving them to a wait list, so for them they are the ready lanes.
+    /// limiters usually block lanes without moving them to a wait list, so the ready lanes are included.
     pub(super) fn lanes_at(&self, gate: &Gate, most: usize) -> Vec<LaneRef> {
         let with_turns = |lanes: &mut dyn Iterator<Item = LaneRef>| -> BTreeSet<(Turn, LaneRef)> {
             let lanes = lanes.take(SCANNED_MAX);
             lanes
-                .filter(|lane| self.dispatch.lanes()[*lane].state == LaneState::Ready)
+                .filter(|lane| match self.dispatch.lanes()[*lane].state {
+                    LaneState::Parked(at) => self.dispatch.gates()[at].key == gate.key,
+                    state => state == LaneState::Ready,
+                })
                 .filter_map(|lane| Some((self.dispatch.lanes()[lane].head?, lane)))
                 .take(most)
                 .collect()
@@ -225,8 +228,8 @@ impl Core {
         lanes.into_iter().map(|(_, lane)| lane).collect()
     }
 
-    /// Returns the lanes whose jobs a limiter is currently blocking. The tenant and cluster limiters have no wait
-    /// lists, so their lanes are filtered to exclude jobs that are only waiting for a worker.
+    /// Returns the lanes whose jobs a limiter is currently blocking. The lanes of the tenant and cluster
+    /// limiters are filtered to exclude jobs that are only waiting for a worker.
     fn lanes_blocked_by(&self, gate: &Gate) -> Vec<LaneRef> {
         let mut lanes = self.lanes_at(gate, LANES_MAX);
         if let LimitLevel::Cluster | LimitLevel::Tenant = gate.key.level {

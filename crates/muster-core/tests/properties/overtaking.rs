@@ -42,6 +42,8 @@ struct Scenario {
     worker: Option<Millis>,
     /// The number of earlier jobs under every limit that wait for a key of their own, which never opens.
     stuck: usize,
+    /// The concurrency of the whole tenant, or 0.
+    tenant_limit: u32,
 }
 
 impl Resource {
@@ -112,12 +114,14 @@ fn scenario() -> impl Strategy<Value = Scenario> {
     });
     let worker = prop_oneof![3 => Just(None), 1 => Just(Some(0)), 2 => period().prop_map(Some)];
     let stuck = prop_oneof![3 => Just(0), 1 => 1..6usize];
-    (vec(resource, 1..4), any::<bool>(), worker, stuck)
-        .prop_map(|(resources, has_kind, worker, stuck)| Scenario {
+    let tenant_limit = prop_oneof![3 => Just(0), 1 => 2..8u32];
+    (vec(resource, 1..4), any::<bool>(), worker, stuck, tenant_limit)
+        .prop_map(|(resources, has_kind, worker, stuck, tenant_limit)| Scenario {
             resources,
             has_kind,
             worker,
             stuck,
+            tenant_limit,
         })
         .prop_filter("the wait is not bounded", Scenario::has_bounded_wait)
 }
@@ -164,6 +168,15 @@ impl<'a> Cluster<'a> {
             let is_kind = number == 0 && scenario.has_kind;
             let level = if is_kind { LimitLevel::Kind } else { LimitLevel::Key };
             cluster.commands.push(resource.rule(level, name(number)));
+        }
+        if scenario.tenant_limit > 0 {
+            let resource = Resource {
+                is_shared: false,
+                is_rate: false,
+                size: scenario.tenant_limit,
+                ..scenario.resources[0].clone()
+            };
+            cluster.commands.push(resource.rule(LimitLevel::Tenant, "*".into()));
         }
         cluster.apply();
         cluster

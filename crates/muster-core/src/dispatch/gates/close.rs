@@ -223,7 +223,7 @@ impl Core {
     /// Modifies a limiter, then updates its timer, its dirty flag and the indexes, and blocks or unblocks the jobs that
     /// it covers.
     pub(in crate::dispatch) fn change_gate(&mut self, number: GateRef, change: impl FnOnce(&mut Gate)) {
-        let was_closed = self.is_closed(number);
+        let was_closed = self.is_closed_to_all(number);
         let gates = &mut self.dispatch.gates;
         let gate = &mut gates.slab[number];
         let (may_refuse, timer) = (gate.may_refuse(), gate.timer);
@@ -266,7 +266,10 @@ impl Core {
         match gate.key.level {
             LimitLevel::Cluster if was_closed && !closed => self.mark_all_pending(),
             LimitLevel::Cluster => {}
-            LimitLevel::Tenant => self.refresh_tenant(gate.key.tenant, !was_closed),
+            LimitLevel::Tenant => {
+                self.refresh_tenant(gate.key.tenant, !was_closed);
+                self.wake_wait_list(number);
+            }
             _ => {
                 match gate.key.scope {
                     Scope::Own => {}

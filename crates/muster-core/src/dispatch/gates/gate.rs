@@ -142,7 +142,7 @@ pub(crate) struct Gate {
     /// When the timer that reopens or removes this limiter fires, or 0 if it has no timer.
     pub(crate) timer: Timestamp,
     pub(crate) wait_list: WaitList,
-    /// For a limit key, kind, queue or member, the lanes that have available jobs, by the sort key of their next job.
+    /// For a limiter of one tenant, the lanes that have available jobs, by the sort key of their next job.
     pub(super) heads: SmallMap<Turn, LaneRef>,
     pub(super) overtaking: Option<Box<Overtaking>>,
     /// Whether the next checkpoint must write or delete this limiter's row.

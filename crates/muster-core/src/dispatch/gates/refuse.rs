@@ -93,7 +93,7 @@ impl Core {
     /// Returns whether the tenant-level limiter, if the tenant has one, currently lets jobs start.
     pub(in crate::dispatch) fn tenant_is_open(&self, number: TenantRef) -> bool {
         let gate = self.tenants[number].gate;
-        self.dispatch.gates.limited == 0 || gate.is_none_or(|gate| !self.is_closed(gate))
+        self.dispatch.gates.limited == 0 || gate.is_none_or(|gate| !self.is_closed_to_all(gate))
     }
 
     /// Returns the next limiter that applies to a lane's jobs, at or after the cursor `at`, with the tokens that one
@@ -132,13 +132,15 @@ impl Core {
     /// a limiter's burst. Available tokens are not checked.
     ///
     /// For the tenant and cluster limiters only the burst is checked, because closing them blocks the whole tenant or
-    /// cluster instead of parking the lane. The same applies to a shared limiter, whose members hold the lanes.
+    /// cluster instead of parking the lane. The same applies to a shared limiter, whose members hold the lanes. A tenant's
+    /// limiter does park lanes while it has a booking.
     pub(in crate::dispatch) fn closed_gate(&self, number: LaneRef) -> Option<LaneState> {
         if self.dispatch.gates.limited == 0 {
             return None;
         }
         let lane = &self.dispatch.lanes[number];
         let tenant = self.tenants[lane.tenant].gate;
+        let tenant = tenant.filter(|gate| self.dispatch.gates[*gate].booking().is_none());
         let mut own = self
             .gates_of(lane)
             .take_while(|(gate, _)| *gate != CLUSTER && Some(*gate) != tenant);

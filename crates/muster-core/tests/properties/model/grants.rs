@@ -79,7 +79,7 @@ impl Model {
                 && u64::from(other.spec.options.slots) <= free
                 && other.matches(&session.spec.class)
                 && self.turn(other) < turn
-                && self.held_up(other) == HeldUp::No
+                && self.is_admitted(other)
                 && !self.may_be_queued(other, job)
         });
         if let Some(earlier) = earlier {
@@ -152,7 +152,7 @@ impl Model {
                 && self.could_start(other)
                 && u64::from(other.spec.options.slots) <= session.free()
                 && other.matches(&session.spec.class)
-                && self.held_up(other) == HeldUp::No
+                && self.is_admitted(other)
                 && self.shared_limiters(other).is_empty()
         })
     }

@@ -191,15 +191,29 @@ impl Model {
                     shared: true,
                 })
             }
-            Row::Gate(row) if row.overtaking.as_ref().is_some_and(|it| it.booking.is_some()) => Some(Limiter {
-                level: row.level,
-                tenant: self.tenants.iter().find(|tenant| tenant.id == row.tenant)?.name.clone(),
-                name: row.name.clone(),
-                shared: false,
-            }),
             _ => None,
         });
         self.reserving = reserving.collect();
+        self.overtaking.clear();
+        for row in rows {
+            let Row::Gate(row) = row else { continue };
+            let Some(record) = &row.overtaking else { continue };
+            let tenant = self.tenants.iter().find(|tenant| tenant.id == row.tenant);
+            let limiter = Limiter {
+                level: row.level,
+                tenant: tenant.expect("the limiter's tenant").name.clone(),
+                name: row.name.clone(),
+                shared: false,
+            };
+            self.reserving.extend(record.booking.map(|_| limiter.clone()));
+            self.overtaking.push(limiter);
+        }
+    }
+
+    /// Returns whether a job could start at this point of the entry, whatever its limiters have booked since it began.
+    pub fn is_admitted(&self, job: &Job) -> bool {
+        let may_book = |(limiter, _): &(Limiter, u32)| self.overtaking.contains(limiter);
+        self.held_up(job) == HeldUp::No && !limiters(&job.spec).iter().any(may_book)
     }
 
     pub fn change_rules(&mut self, change: impl FnOnce(&mut Vec<LimitRule>)) {

@@ -58,6 +58,8 @@ pub struct Model {
     pub throttled: Vec<(Limiter, Timestamp)>,
     /// The limiters that have reserved a start for one tenant or booked one for a job, as copied from the state machine.
     pub reserving: Vec<Limiter>,
+    /// The limiters whose latest start overtook a job, which may book a start at any point of the next log entry.
+    pub overtaking: Vec<Limiter>,
     /// The ordering keys that are blocked by a dead job.
     pub holds: Vec<Hold>,
     /// The completed administrative requests, with their fingerprints and replies.

@@ -5,7 +5,7 @@ use crate::collections::refs::{GateRef, LaneRef};
 use crate::core::Core;
 use crate::dispatch::gates::PAUSE_FACTOR;
 use crate::dispatch::gates::gate::Gate;
-use crate::dispatch::lane::{Lane, LaneState};
+use crate::dispatch::lane::{Lane, LaneState, Turn};
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::Timestamp;
 use crate::storage::row::Booking;
@@ -25,6 +25,11 @@ impl Gate {
         self.booking().is_some_and(|booking| Some(booking.job) == self.shut_for)
     }
 
+    /// Returns whether a booking leaves no room for other jobs, or too few tokens for a job that costs `cost`.
+    fn is_blocked_for(&self, booking: &Booking, cost: u32) -> bool {
+        !self.can_spare_one(booking.cost) || self.exceeds_burst(cost.saturating_add(booking.cost))
+    }
+
     /// Returns the earliest time at which the rate admits a lane's next job without using the tokens of a booking.
     pub(crate) fn admits_lane_at(&self, lane: &Lane, cost: u32) -> Timestamp {
         match self.booking().filter(|_| !self.is_booked_for(lane)) {
@@ -40,8 +45,16 @@ impl Core {
     /// Returns whether a limiter blocks a lane regardless of its tokens. A booked job passes a limiter that is closed only
     /// because of the booking, or is saving tokens for another job.
     pub(crate) fn is_closed_to(&self, number: GateRef, lane: &Lane) -> bool {
+        if self.dispatch.gates[number].is_booked_for(lane) {
+            return self.is_closed_to_all(number);
+        }
+        self.is_closed(number)
+    }
+
+    /// Returns whether a limiter is closed, and also blocks its booked job if it has one.
+    pub(in crate::dispatch) fn is_closed_to_all(&self, number: GateRef) -> bool {
         let gate = &self.dispatch.gates[number];
-        if gate.is_booked_for(lane) {
+        if gate.booking().is_some() {
             return self.is_halted(gate) || gate.is_shut_for_booking() || self.is_full(gate);
         }
         self.is_closed(number)
@@ -78,7 +91,7 @@ impl Core {
         }
     }
 
-    /// Returns whether a limiter's booking leaves no room for other jobs, or too few tokens for the next one.
+    /// Returns whether a limiter's booking blocks the next of its other jobs.
     fn is_blocked_by_booking(&self, number: GateRef, booking: &Booking) -> bool {
         let gate = &self.dispatch.gates[number];
         let next = self.lane_of_shut_job(number).filter(|_| !gate.is_shut_for_booking());
@@ -86,8 +99,7 @@ impl Core {
             self.gates_of(&self.dispatch.lanes[lane])
                 .find(|(own, _)| *own == number)
         });
-        !gate.can_spare_one(booking.cost)
-            || next.is_some_and(|(_, cost)| gate.exceeds_burst(cost.saturating_add(booking.cost)))
+        gate.is_blocked_for(booking, next.map_or(0, |(_, cost)| cost))
     }
 
     /// Lets all jobs use the start that a limiter had booked.
@@ -112,7 +124,7 @@ impl Core {
     }
 
     /// Ends a limiter's booking if it has expired, and otherwise schedules its next review. A booking that blocks the other
-    /// jobs has one more term once its job no longer waits for a limiter.
+    /// jobs has one more term once its job waits for anything but limiters.
     pub(in crate::dispatch::gates) fn review_booking(&mut self, number: GateRef) {
         let (booking, now) = (self.dispatch.gates[number].booking(), self.meta.now);
         let Some(mut booking) = booking.copied().filter(|booking| booking.review_at <= now) else {
@@ -122,7 +134,7 @@ impl Core {
             return self.end_booking(number);
         }
         booking.review_at = booking.until.min(now.saturating_add(BOOKING_TERM));
-        let lane = self.booked_lane(number).map(|lane| &self.dispatch.lanes[lane]);
+        let lane = self.booked_lane(number);
         if self.is_blocked_by_booking(number, &booking) && !lane.is_some_and(|lane| self.waits_for_limiters(lane)) {
             booking.until = booking.review_at;
         }
@@ -131,10 +143,33 @@ impl Core {
 
     /// Takes a booking from its job. The start remains withheld until `end_stale_bookings` runs.
     pub(in crate::dispatch::gates) fn withdraw_booking(&mut self, number: GateRef) {
-        if let Some(booking) = self.dispatch.gates[number].booking().copied() {
-            let turn = (u64::MAX, u64::MAX);
-            self.set_booking(number, Booking { turn, ..booking });
-            self.dispatch.gates.stale_bookings.push(number);
+        let gates = &mut self.dispatch.gates;
+        if let Some(booking) = gates.slab[number]
+            .overtaking
+            .as_mut()
+            .and_then(|it| it.booking.as_mut())
+        {
+            booking.turn = (u64::MAX, u64::MAX);
+            gates.stale_bookings.push(number);
+        }
+    }
+
+    /// Withdraws the bookings that would block a lane whose next job now precedes the booked one.
+    #[inline]
+    pub(in crate::dispatch) fn withdraw_passed_bookings(&mut self, lane: LaneRef, before: Option<Turn>, after: Turn) {
+        if self.dispatch.gates.booked.is_empty() {
+            return;
+        }
+        let mut at = 0;
+        while let Some((number, cost)) = self.next_gate(&self.dispatch.lanes[lane], &mut at) {
+            let gate = &self.dispatch.gates[number];
+            if let Some(booking) = gate.booking()
+                && after < booking.turn
+                && before.is_none_or(|before| before > booking.turn)
+                && gate.is_blocked_for(booking, cost)
+            {
+                self.withdraw_booking(number);
+            }
         }
     }
 

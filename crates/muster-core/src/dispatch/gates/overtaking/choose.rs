@@ -125,11 +125,14 @@ impl Core {
             || shared.is_some_and(|limit| self.starts_admitted(lane, *limit) == 0)
     }
 
-    /// Returns whether a lane's next job waits for the tokens or concurrency of a limiter, and is not throttled.
-    pub(super) fn waits_for_limiters(&self, lane: &Lane) -> bool {
-        let gates = &self.dispatch.gates;
-        let is_lacking = |(number, cost): (GateRef, u32)| gates[number].lists_heads() && self.lacks(lane, number, cost);
-        self.gates_of(lane).any(is_lacking) && !self.gates_of(lane).any(|(number, _)| self.is_halted(&gates[number]))
+    /// Returns whether a lane's next job waits for the tokens or concurrency of a limiter, and neither for the end of a
+    /// throttle nor for a backlog of its workers.
+    pub(super) fn waits_for_limiters(&mut self, number: LaneRef) -> bool {
+        let (gates, lane) = (&self.dispatch.gates, &self.dispatch.lanes[number]);
+        let is_lacking = |(gate, cost): (GateRef, u32)| gates[gate].lists_heads() && self.lacks(lane, gate, cost);
+        self.gates_of(lane).any(is_lacking)
+            && !self.gates_of(lane).any(|(gate, _)| self.is_halted(&gates[gate]))
+            && (!self.tenant_is_open(lane.tenant) || self.is_next_at_workers(number))
     }
 
     /// Returns until when `gate` should wait for `other` to admit a lane's next job, or `None` if `other` may be slower, or
@@ -145,8 +148,8 @@ impl Core {
 
     /// Returns whether a limiter should wait for the workers of a job that no other limiter blocks.
     fn lacks_only_workers(&self, gate: &Gate, cost: u32, lane: &Lane, later: &Lane) -> bool {
-        // Workers that serve both jobs have chosen between them by the weights of their queues.
-        if lane.line != later.line && lane.classes.iter().any(|class| later.classes.contains(class)) {
+        // If all workers of the later job serve both, they choose between them by the weights of their queues.
+        if lane.line != later.line && later.classes.iter().all(|class| lane.classes.contains(class)) {
             return false;
         }
         // Without a backlog, the limiter is often open when a slot becomes free, and need not block other jobs.
@@ -160,6 +163,7 @@ impl Core {
     }
 
     /// Returns whether a worker has free slots for a lane's next job, or will not serve an earlier job of its line first.
+    /// The tenant's limiter must be open.
     fn is_next_at_workers(&mut self, number: LaneRef) -> bool {
         let classes = self.dispatch.lanes[number].classes.clone();
         classes.into_iter().any(|class| {

@@ -4,8 +4,8 @@
 //! its latest start for as long as its starts overtake a job. From these records, `choose.rs` recognises a job whose
 //! limiters keep opening at different times. The limiter then *books* a start for that job, which other jobs cannot use.
 //!
-//! This applies to the limiters of keys, kinds and queues, and to the members of shared limiters. The limiters of tenants
-//! and of the cluster have no wait lists, so they cannot admit one job and block the others.
+//! This applies to all limiters of one tenant, including the members of shared limiters. Jobs of different tenants have
+//! no common order, so the limiter of the cluster makes no bookings.
 
 mod booking;
 mod check;
@@ -18,12 +18,13 @@ use crate::collections::refs::{GateRef, LaneRef};
 use crate::core::Core;
 use crate::dispatch::lane::{Lane, Turn};
 use crate::level::Feature;
+use crate::storage::row::Overtaking;
 use crate::tenants::limit::LimitLevel;
 
 impl Gate {
     /// Returns whether the limiter lists the lanes that have available jobs, in `heads`.
     fn lists_heads(&self) -> bool {
-        !matches!(self.key.level, LimitLevel::Cluster | LimitLevel::Tenant) && !self.is_shared_limiter()
+        self.key.level != LimitLevel::Cluster && !self.is_shared_limiter()
     }
 }
 
@@ -62,7 +63,7 @@ impl Core {
         }
     }
 
-    /// Lists the lanes of a queue or kind that already had available jobs when it got a limiter.
+    /// Lists the lanes of a tenant, queue or kind that already had available jobs when it got a limiter.
     pub(super) fn list_heads(&mut self, number: GateRef) {
         let gate = &self.dispatch.gates[number];
         if !gate.lists_heads() || self.waiting_at(gate) == 0 {
@@ -74,13 +75,13 @@ impl Core {
         }
     }
 
-    /// Finds the lanes with available jobs under the limiter of a queue or kind.
+    /// Finds the lanes with available jobs under the limiter of a tenant, queue or kind.
     fn heads_at(&self, number: GateRef) -> impl Iterator<Item = (Turn, LaneRef)> {
         let queues = self.tenants[self.dispatch.gates[number].key.tenant].queues.values();
         let level = self.dispatch.gates[number].key.level;
         queues
             .map(|queue| &self.queues[*queue])
-            .filter(move |queue| level == LimitLevel::Kind || queue.gate == Some(number))
+            .filter(move |queue| level != LimitLevel::Queue || queue.gate == Some(number))
             .flat_map(|queue| &queue.lanes)
             .filter_map(move |own| {
                 let lane = &self.dispatch.lanes[*own];
@@ -100,7 +101,8 @@ impl Core {
             let gate = &mut self.dispatch.gates[number];
             let is_limited = gate.is_member() || !gate.limit.is_none();
             let overtakes = is_active && is_limited && gate.heads.first().is_some_and(|(first, _)| *first < turn);
-            if overtakes || gate.booking().is_some() {
+            let is_needed = |record: &Overtaking| record.booking.is_some() || record.books_from > now;
+            if overtakes || gate.overtaking.as_deref().is_some_and(is_needed) {
                 let resume = gate.next_resume(turn, now);
                 let record = gate.overtaking.get_or_insert_default();
                 (record.at, record.turn, record.resume) = (now, turn, resume);

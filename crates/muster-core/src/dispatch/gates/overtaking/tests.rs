@@ -158,6 +158,69 @@ fn used_booking_that_blocked_all_jobs_is_followed_by_a_pause() {
 }
 
 #[test]
+fn pause_outlasts_the_overtaken_jobs() {
+    let mut bed = with_busy_worker(1);
+    bed.enqueue(render(keyed(3, &["x"])));
+    (20..24).for_each(|id| bed.enqueue(keyed(id, &["x"])));
+    assert_eq!(finish(&mut bed, 10), []);
+    bed.now += 9_000;
+    let (tenant, job) = ("default".into(), JobId(1));
+    bed.one(Command::Cancel { tenant, job });
+    for id in 11..23 {
+        assert_eq!(finish(&mut bed, id), [id + 1]);
+    }
+}
+
+#[test]
+fn urgent_job_does_not_wait_for_a_booking() {
+    let mut bed = with_booking();
+    bed.enqueue(JobSpec {
+        priority: Priority::Critical,
+        ..keyed(2, &["x"])
+    });
+    assert_eq!(bed.started(), [2]);
+}
+
+#[test]
+fn tenant_limit_keeps_one_start_for_a_busy_worker() {
+    let mut bed = with_workers();
+    bed.limit(LimitLevel::Tenant, "*", None, 3);
+    bed.enqueue(render(keyed(1, &[])));
+    bed.all((10..20).map(|id| Command::Enqueue(Box::new(keyed(id, &[])))).collect());
+    assert_eq!((finish(&mut bed, 10), finish(&mut bed, 11)), (vec![], vec![12]));
+    bed.report(2, vec![], 2);
+    assert_eq!(bed.started(), [1]);
+}
+
+#[test]
+fn queue_weight_does_not_prevent_a_booking_against_other_workers() {
+    let mut bed = with_workers();
+    bed.limit(LimitLevel::Key, "x", None, 1);
+    let (tenant, queue) = (Name::from("default"), Name::from("weighted"));
+    let mut dedicated = hello(3, bed.index);
+    (dedicated.class.kinds[0].kind, dedicated.class.queues) = ("render".into(), vec![queue.clone()]);
+    bed.one(Command::OpenSession(Box::new(dedicated)));
+    bed.report(3, vec![], 10);
+    bed.enqueue(render(keyed(1, &["x"])));
+    for id in 10..13 {
+        bed.enqueue(JobSpec {
+            queue: queue.clone(),
+            ..render(keyed(id, &["x"]))
+        });
+    }
+    bed.one(Command::SetQueueWeight {
+        tenant,
+        queue,
+        weight: 100,
+    });
+    bed.now += 1_000;
+    let (job, lease, outcome) = (JobId(10), bed.row(10).lease.unwrap().id, succeeded());
+    bed.report(3, vec![AttemptReport { job, lease, outcome }], 10);
+    bed.report(2, vec![], 2);
+    assert_eq!(bed.started(), [1]);
+}
+
+#[test]
 fn small_booking_does_not_keep_blocking_a_costly_job() {
     let mut bed = with_workers();
     bed.limit(LimitLevel::Key, "x", Some((10, 1_000, 10)), 0);
