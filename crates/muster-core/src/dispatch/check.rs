@@ -149,6 +149,8 @@ impl Core {
             )?;
             let sessions = || self.sessions.iter().filter(|(_, session)| session.class == number);
             same("sessions of a class", class.sessions as usize, sessions().count())?;
+            let granted = sessions().map(|(_, session)| session.row.granted_total);
+            same("slots granted to a class", class.granted, granted.sum())?;
             let draining = sessions().filter(|(_, session)| session.is_draining());
             same(
                 "draining sessions of a class",

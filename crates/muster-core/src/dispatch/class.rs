@@ -29,6 +29,8 @@ pub(crate) struct Class {
     pub(crate) fleet: FleetId,
     /// The number of open worker sessions in this class.
     pub(crate) sessions: u32,
+    /// The total slots that these sessions have been granted.
+    pub(super) granted: u64,
     /// The number of sessions in this class that are detached: they belong to polling workers and have no stream.
     pub(super) detached: u32,
     /// The number of sessions in this class whose workers are draining and take no new jobs.
@@ -89,6 +91,7 @@ impl Class {
             what,
             fleet,
             sessions: 0,
+            granted: 0,
             detached: 0,
             draining: 0,
             polling: BTreeMap::new(),
@@ -103,6 +106,11 @@ impl Class {
     /// among the polling workers.
     pub(crate) fn workers(&self) -> u64 {
         u64::from(self.sessions - self.detached) + self.polling.len() as u64
+    }
+
+    /// Returns whether some of the class's workers poll for jobs.
+    pub(super) fn is_polled(&self) -> bool {
+        self.detached > 0
     }
 
     /// Returns whether the class has workers and all of them are draining.

@@ -21,6 +21,7 @@ impl Core {
         self.long.pollers.add(&row);
         let was_draining = self.dispatch.classes[class].is_draining();
         self.dispatch.classes[class].sessions += 1;
+        self.dispatch.classes[class].granted += row.granted_total;
         let number = self.sessions.insert(Session {
             row,
             class,
@@ -130,6 +131,7 @@ impl Core {
         let was_draining = class.is_draining();
         class.draining -= u32::from(session.is_draining());
         class.sessions -= 1;
+        class.granted -= session.row.granted_total;
         if class.sessions > 0 {
             self.follow_draining(number, was_draining);
             return;
@@ -218,6 +220,7 @@ impl Core {
             session.held += u64::from(slots);
         });
         let session = &mut self.sessions[number];
+        self.dispatch.classes[session.class].granted += u64::from(slots);
         session.leases.push(job);
         (session.row.spec.session, session.leases.len() as u32 - 1)
     }

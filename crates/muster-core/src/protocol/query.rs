@@ -120,7 +120,7 @@ pub struct LimiterView {
     pub running: u64,
     /// The number of available jobs that the limiter covers.
     pub waiting: u64,
-    /// Whether the concurrency limit has been reached, so that the next start must wait for a running job to finish.
+    /// Whether the running jobs and a booked start reach the concurrency limit, so that other jobs must wait.
     pub full: bool,
     /// The estimated time at which the first running job finishes and frees capacity, based on mean run times; 0 if the
     /// concurrency limit has not been reached, a kind's run time is not known yet, or more than 2,000 jobs are running

@@ -655,6 +655,17 @@ pub struct Overtaking {
     pub booking: Option<Booking>,
     /// The earliest time of the next booking.
     pub books_from: Timestamp,
+    /// The overtaken job that gets a booking if it misses a free worker slot.
+    pub watched: Option<Watched>,
+}
+
+/// A job that is next in line at busy workers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Watched {
+    /// The job's sort key.
+    pub turn: (u64, u64),
+    /// The total slots that those workers had been granted when the job was found.
+    pub granted: u64,
 }
 
 /// One start that a limiter withholds from all jobs but one.

@@ -140,7 +140,7 @@ impl Core {
         };
         let now = self.meta.now;
         let over_burst = gate.wait_list.over_burst.iter().take(LANES_MAX).copied();
-        let full = self.is_full(gate);
+        let full = self.is_fully_booked(gate);
         let next = gate.admits_at(1);
         LimiterView {
             rules,

@@ -68,6 +68,10 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
                     until: 22,
                 }),
                 books_from: 23,
+                watched: Some(Watched {
+                    turn: (24, 25),
+                    granted: 26,
+                }),
             })),
         },
         tenants: "customer-*".into(),

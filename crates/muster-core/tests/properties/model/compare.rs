@@ -285,9 +285,10 @@ impl Model {
             let most = rule.map_or(0, |rule| u64::from(rule.concurrency));
             let tokens = self.bucket(&limiter).map(|bucket| bucket.level(self.now));
             let throttled = self.throttled.iter().find(|(other, _)| *other == limiter);
+            let booked = u64::from(!limiter.shared && self.reserving.contains(&limiter));
             let same = view.rules.first() == rule
                 && (view.running, view.waiting, view.tokens) == (running, waiting, tokens)
-                && view.full == (most != 0 && running >= most)
+                && view.full == (most != 0 && running + booked >= most)
                 && view.throttled_until == throttled.map_or(0, |(_, until)| *until);
             if !same {
                 return Err(format!(

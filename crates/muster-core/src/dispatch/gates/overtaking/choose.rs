@@ -5,7 +5,7 @@
 //! admitted a later job since its own latest start. It then waits twice as long as that took them. If one of them takes
 //! even longer, that limiter is the slower one, and books in turn when it opens.
 
-use crate::collections::refs::{ClassRef, GateRef, LaneRef};
+use crate::collections::refs::{GateRef, LaneRef};
 use crate::core::Core;
 use crate::dispatch::gates::gate::Gate;
 use crate::dispatch::lane::{Lane, Turn};
@@ -57,7 +57,7 @@ impl Core {
                 .filter_map(|(turn, overtaken)| Some((turn, overtaken, self.terms(number, overtaken, lane)?)))
                 .collect();
             for (turn, overtaken, (cost, until)) in candidates {
-                if self.is_next_at_workers(overtaken)
+                if self.has_missed_workers(number, (turn, overtaken))
                     && let Some(job) = self.first_of(self.dispatch.lanes[overtaken].tenant, overtaken)
                 {
                     let job = self.jobs[job].spec.id;
@@ -156,37 +156,5 @@ impl Core {
         gate.can_spare_one(cost)
             || later.oldest().is_some_and(|since| since < self.meta.now)
             || lane.classes.iter().any(|class| self.has_slots(*class, lane))
-    }
-
-    fn has_slots(&self, class: ClassRef, lane: &Lane) -> bool {
-        self.dispatch.classes[class].most_free() >= u64::from(lane.slots)
-    }
-
-    /// Returns whether a worker has free slots for a lane's next job, or will not serve an earlier job of its line first.
-    /// The tenant's limiter must be open.
-    fn is_next_at_workers(&mut self, number: LaneRef) -> bool {
-        let classes = self.dispatch.lanes[number].classes.clone();
-        classes.into_iter().any(|class| {
-            self.has_slots(class, &self.dispatch.lanes[number])
-                || (!self.dispatch.classes[class].is_draining() && self.is_next_in_line(class, number))
-        })
-    }
-
-    /// Parks the blocked lanes that precede a lane at a class of workers, because a restored node has already done so, and
-    /// returns whether there are no others.
-    fn is_next_in_line(&mut self, class: ClassRef, number: LaneRef) -> bool {
-        loop {
-            let lane = &self.dispatch.lanes[number];
-            let mut places = self.tenants[lane.tenant].places.iter();
-            let place = places.find(|ready_lanes| ready_lanes.place == (class, lane.slots, lane.line));
-            let first = place.and_then(|ready_lanes| Some(*ready_lanes.lanes.first()?.0));
-            let Some((_, earlier)) = first.filter(|(turn, _)| Some(*turn) < lane.head) else {
-                return true;
-            };
-            let Some(lane_state) = self.closed_gate(earlier) else {
-                return false;
-            };
-            self.park(earlier, lane_state);
-        }
     }
 }

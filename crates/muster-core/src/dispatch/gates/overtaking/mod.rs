@@ -12,6 +12,7 @@ mod check;
 mod choose;
 #[cfg(test)]
 mod tests;
+mod workers;
 
 use super::gate::Gate;
 use crate::collections::refs::{GateRef, LaneRef};

@@ -104,26 +104,42 @@ fn booking_ends_with_its_job() {
     assert_eq!(bed.started(), [12]);
 }
 
-/// Returns a harness with an idle worker, and a worker for the kind `render` whose only slot is busy.
+/// Returns a harness with an idle worker, and a worker for the kind `render` that has no free slot.
 fn with_workers() -> Harness {
     let mut bed = Harness::new();
     bed.open(1, 100);
     let mut busy = hello(2, bed.index);
     busy.class.kinds[0].kind = "render".into();
     bed.one(Command::OpenSession(Box::new(busy)));
-    bed.report(2, vec![], 1);
-    bed.enqueue(render(keyed(2, &[])));
+    bed.set_tenant("other", TenantSettings::default());
     bed
 }
 
-/// Returns a harness in which job 1 needs the key `x` and the busy worker. The jobs from 10 need only the key, and
+/// Gives the worker for the kind `render` one slot, which another tenant takes.
+fn miss_slot(bed: &mut Harness) {
+    let tenant = "other".into();
+    bed.enqueue(JobSpec {
+        tenant,
+        ..render(keyed(2, &[]))
+    });
+    bed.report(2, vec![], 1);
+    assert_eq!(bed.started(), [2]);
+}
+
+/// Enqueues the jobs 9 to 19, which overtake job 1 at a concurrency limit, and lets that job miss a slot.
+fn overtake(bed: &mut Harness, keys: &[&str]) {
+    bed.all((9..20).map(|id| Command::Enqueue(Box::new(keyed(id, keys)))).collect());
+    finish(bed, 9);
+    miss_slot(bed);
+}
+
+/// Returns a harness in which job 1 needs the key `x` and the busy worker, and has missed a slot. The jobs from 10 need only the key, and
 /// `concurrency` of them run.
 fn with_busy_worker(concurrency: u32) -> Harness {
     let mut bed = with_workers();
     bed.limit(LimitLevel::Key, "x", None, concurrency);
     bed.enqueue(render(keyed(1, &["x"])));
-    let jobs = (10..20).map(|id| Command::Enqueue(Box::new(keyed(id, &["x"]))));
-    bed.all(jobs.collect());
+    overtake(&mut bed, &["x"]);
     bed
 }
 
@@ -142,33 +158,19 @@ fn limit_of_one_waits_briefly_for_a_busy_worker() {
 #[test]
 fn used_booking_that_blocked_all_jobs_is_followed_by_a_pause() {
     let mut bed = with_busy_worker(1);
-    bed.enqueue(JobSpec {
-        priority: Priority::High,
-        ..render(keyed(3, &["x"]))
-    });
     assert_eq!(finish(&mut bed, 10), []);
     bed.now += 5_000;
     bed.report(2, vec![], 2);
-    assert_eq!(bed.started(), [3]);
-    let (job, lease, outcome) = (JobId(3), bed.row(3).lease.unwrap().id, succeeded());
+    assert_eq!(bed.started(), [1]);
+    let (job, lease, outcome) = (JobId(1), bed.row(1).lease.unwrap().id, succeeded());
     bed.report(2, vec![AttemptReport { job, lease, outcome }], 2);
-    assert_eq!((bed.started(), finish(&mut bed, 11)), (vec![11], vec![12]));
-    bed.now += 15_000;
-    assert_eq!(finish(&mut bed, 12), []);
-}
-
-#[test]
-fn pause_outlasts_the_overtaken_jobs() {
-    let mut bed = with_busy_worker(1);
-    bed.enqueue(render(keyed(3, &["x"])));
-    (20..24).for_each(|id| bed.enqueue(keyed(id, &["x"])));
-    assert_eq!(finish(&mut bed, 10), []);
-    bed.now += 9_000;
-    let (tenant, job) = ("default".into(), JobId(1));
-    bed.one(Command::Cancel { tenant, job });
-    for id in 11..23 {
-        assert_eq!(finish(&mut bed, id), [id + 1]);
-    }
+    // This start overtakes no job.
+    assert_eq!(bed.started(), [11]);
+    let pause_end = bed.core.rows().into_iter().find_map(|row| match row {
+        Row::Gate(row) => Some(row.overtaking?.books_from),
+        _ => None,
+    });
+    assert_eq!(pause_end, Some(bed.now + 15_000));
 }
 
 #[test]
@@ -184,9 +186,9 @@ fn urgent_job_does_not_wait_for_a_booking() {
 #[test]
 fn tenant_limit_keeps_one_start_for_a_busy_worker() {
     let mut bed = with_workers();
-    bed.limit(LimitLevel::Tenant, "*", None, 3);
+    bed.limit(LimitLevel::Tenant, "*", None, 2);
     bed.enqueue(render(keyed(1, &[])));
-    bed.all((10..20).map(|id| Command::Enqueue(Box::new(keyed(id, &[])))).collect());
+    overtake(&mut bed, &[]);
     assert_eq!((finish(&mut bed, 10), finish(&mut bed, 11)), (vec![], vec![12]));
     bed.report(2, vec![], 2);
     assert_eq!(bed.started(), [1]);
@@ -213,9 +215,14 @@ fn queue_weight_does_not_prevent_a_booking_against_other_workers() {
         queue,
         weight: 100,
     });
-    bed.now += 1_000;
-    let (job, lease, outcome) = (JobId(10), bed.row(10).lease.unwrap().id, succeeded());
-    bed.report(3, vec![AttemptReport { job, lease, outcome }], 10);
+    for id in [10, 11] {
+        bed.now += 1_000;
+        let (job, lease, outcome) = (JobId(id), bed.row(id).lease.unwrap().id, succeeded());
+        bed.report(3, vec![AttemptReport { job, lease, outcome }], 10);
+        if id == 10 {
+            miss_slot(&mut bed);
+        }
+    }
     bed.report(2, vec![], 2);
     assert_eq!(bed.started(), [1]);
 }
@@ -225,11 +232,13 @@ fn small_booking_does_not_keep_blocking_a_costly_job() {
     let mut bed = with_workers();
     bed.limit(LimitLevel::Key, "x", Some((10, 1_000, 10)), 0);
     bed.enqueue(render(keyed(1, &["x"])));
-    for id in 10..13 {
+    for id in 9..13 {
         let mut costly = keyed(id, &["x"]);
         costly.options.limits.keys[0].cost = 10;
         bed.enqueue(costly);
     }
+    assert_eq!((bed.tick(), bed.started()), (1_000, vec![10]));
+    miss_slot(&mut bed);
     let ticks = [(); 3].map(|()| (bed.tick(), bed.started()));
     assert_eq!(ticks, [(1_000, vec![]), (BOOKING_TERM, vec![11]), (1_000, vec![12])]);
 }
@@ -238,9 +247,8 @@ fn small_booking_does_not_keep_blocking_a_costly_job() {
 fn long_booking_ends_soon_if_its_job_lacks_only_a_worker() {
     let mut bed = with_workers();
     bed.limit(LimitLevel::Key, "*", None, 1);
-    for spec in [render(keyed(1, &["x", "y"])), keyed(10, &["x"]), keyed(11, &["x"])] {
-        bed.enqueue(spec);
-    }
+    bed.enqueue(render(keyed(1, &["x", "y"])));
+    overtake(&mut bed, &["x"]);
     bed.now += 3_600_000;
     bed.enqueue(keyed(20, &["y"]));
     assert_eq!((finish(&mut bed, 10), finish(&mut bed, 20)), (vec![], vec![]));
@@ -258,6 +266,49 @@ fn larger_limit_keeps_one_start_for_a_busy_worker() {
     }
     bed.report(2, vec![], 2);
     assert_eq!(bed.started(), [1]);
+}
+
+#[test]
+fn slow_worker_with_a_backlog_leaves_the_rest_of_the_limit_to_others() {
+    for is_one_lane in [true, false] {
+        let mut bed = with_workers();
+        bed.limit(LimitLevel::Key, "x", None, 2);
+        bed.report(2, vec![], 1);
+        for (id, own) in [(1, "a"), (2, "b"), (3, "c")] {
+            bed.enqueue(render(keyed(id, &[if is_one_lane { "a" } else { own }, "x"])));
+        }
+        (10..20).for_each(|id| bed.enqueue(keyed(id, &["x"])));
+        for id in 10..19 {
+            assert_eq!(finish(&mut bed, id), [id + 1]);
+            if id == 14 {
+                bed.now += 1;
+                let (job, lease, outcome) = (JobId(1), bed.row(1).lease.unwrap().id, succeeded());
+                bed.report(2, vec![AttemptReport { job, lease, outcome }], 2);
+                assert_eq!(bed.started(), [2]);
+            }
+        }
+    }
+}
+
+#[test]
+fn idle_polling_worker_gets_a_booking() {
+    let mut bed = with_workers();
+    bed.limit(LimitLevel::Key, "x", None, 2);
+    let poll = |bed: &mut Harness, session| {
+        let mut spec = hello(session, bed.index);
+        (spec.class.kinds[0].kind, spec.class.slots) = ("scan".into(), 1);
+        let (session, lease_for) = (spec, 0);
+        bed.one(LeaseCommand::Fetch { session, lease_for }.into());
+        bed.started()
+    };
+    assert_eq!(poll(&mut bed, 3), []);
+    let kind = "scan".into();
+    bed.enqueue(JobSpec {
+        kind,
+        ..keyed(1, &["x"])
+    });
+    (10..20).for_each(|id| bed.enqueue(keyed(id, &["x"])));
+    assert_eq!((finish(&mut bed, 10), poll(&mut bed, 4)), (vec![], vec![1]));
 }
 
 #[test]
@@ -284,6 +335,7 @@ fn limit_of_a_tenant_or_the_cluster_serves_every_class_of_workers() {
         .flat_map(|it| [(it, false), (it, true)])
     {
         let mut bed = with_workers();
+        miss_slot(&mut bed);
         bed.limit(
             level,
             "*",
