@@ -292,7 +292,9 @@ impl<'a> Cluster<'a> {
             let outcome = AttemptOutcome::Succeeded { result };
             let report = AttemptReport { job, lease, outcome };
             self.running.insert((self.now + length, job), (given.session, report));
-            stream.into_iter().for_each(|stream| self.extend_stream(stream));
+            if let Some(stream) = stream {
+                self.extend_stream(stream);
+            }
         }
     }
 
