@@ -108,9 +108,9 @@ impl Class {
         u64::from(self.sessions - self.detached) + self.polling.len() as u64
     }
 
-    /// Returns whether some of the class's workers poll for jobs.
-    pub(super) fn is_polled(&self) -> bool {
-        self.detached > 0
+    /// Returns whether the class has polling workers, which offer their slots only during a call, and they hold no job.
+    pub(super) fn is_polling_idly(&self) -> bool {
+        self.detached > 0 && self.granted == 0
     }
 
     /// Returns whether the class has workers and all of them are draining.

@@ -76,6 +76,16 @@ impl Core {
         next.map(|(_, _, lane)| lane)
     }
 
+    /// Returns whether `next_lane` would choose one of a tenant's lanes before another, if both were ready.
+    pub(super) fn is_served_before(&self, class: ClassRef, one: LaneRef, other: LaneRef) -> bool {
+        let order = |number: LaneRef| {
+            let lane = &self.dispatch.lanes[number];
+            let tag = self.line_tag(lane.tenant, lane.line, self.dispatch.classes[class].fleet);
+            (tag, self.line_name(lane.line), lane.head)
+        };
+        order(one) < order(other)
+    }
+
     /// Charges the estimated cost of a starting attempt to the fair share of its line (a weighted queue, or all
     /// unweighted queues together).
     pub(super) fn charge_line(&mut self, tenant: TenantRef, line: LineRef, fleet: FleetId, cost: Millis) {

@@ -291,6 +291,45 @@ fn slow_worker_with_a_backlog_leaves_the_rest_of_the_limit_to_others() {
 }
 
 #[test]
+fn earlier_jobs_of_another_width_are_no_missed_slot() {
+    let mut bed = with_workers();
+    bed.limit(LimitLevel::Key, "x", None, 2);
+    let mut wide = render(keyed(1, &["x"]));
+    wide.options.slots = 2;
+    for spec in [render(keyed(2, &[])), render(keyed(3, &[])), wide] {
+        bed.enqueue(spec);
+    }
+    (10..20).for_each(|id| bed.enqueue(keyed(id, &["x"])));
+    assert_eq!(finish(&mut bed, 10), [12]);
+    bed.report(2, vec![], 1);
+    assert_eq!((bed.started(), finish(&mut bed, 11)), (vec![2], vec![13]));
+}
+
+#[test]
+fn polling_worker_that_runs_another_kind_gets_no_booking() {
+    let mut bed = with_workers();
+    bed.limit(LimitLevel::Key, "x", None, 2);
+    let mut session = hello(3, bed.index);
+    session.class.slots = 1;
+    session.class.kinds = ["print", "scan"]
+        .map(|kind| KindVersions {
+            kind: kind.into(),
+            ..session.class.kinds[0].clone()
+        })
+        .into();
+    for (id, kind) in [(1, "print".into()), (2, "scan".into())] {
+        bed.enqueue(JobSpec {
+            kind,
+            ..keyed(id, &["x"])
+        });
+    }
+    bed.one(LeaseCommand::Fetch { session, lease_for: 0 }.into());
+    assert_eq!(bed.started(), [1]);
+    (10..20).for_each(|id| bed.enqueue(keyed(id, &["x"])));
+    assert_eq!([10, 11, 12].map(|id| finish(&mut bed, id)), [[11], [12], [13]]);
+}
+
+#[test]
 fn idle_polling_worker_gets_a_booking() {
     let mut bed = with_workers();
     bed.limit(LimitLevel::Key, "x", None, 2);

@@ -21,9 +21,7 @@ impl Core {
             return false;
         }
         let (lane, classes) = (&self.dispatch.lanes[number], &self.dispatch.classes);
-        // A polling worker offers its slots only during a call.
-        let is_polled = lane.classes.iter().any(|class| classes[*class].is_polled());
-        if is_polled && self.tenants[lane.tenant].kinds[lane.kind].running == 0 {
+        if lane.classes.iter().any(|class| classes[*class].is_polling_idly()) {
             return true;
         }
         let granted = lane.classes.iter().map(|class| classes[*class].granted);
@@ -53,7 +51,7 @@ impl Core {
         self.dispatch.classes[class].most_free() >= u64::from(lane.slots)
     }
 
-    /// Returns whether a worker has free slots for a lane's next job, or will not serve an earlier job of its line first.
+    /// Returns whether a worker has free slots for a lane's next job, or will not serve another job of its tenant first.
     /// The tenant's limiter must be open.
     pub(super) fn is_next_at_workers(&mut self, number: LaneRef) -> bool {
         let classes = self.dispatch.lanes[number].classes.clone();
@@ -68,10 +66,8 @@ impl Core {
     fn is_next_in_line(&mut self, class: ClassRef, number: LaneRef) -> bool {
         loop {
             let lane = &self.dispatch.lanes[number];
-            let mut places = self.tenants[lane.tenant].places.iter();
-            let place = places.find(|ready_lanes| ready_lanes.place == (class, lane.slots, lane.line));
-            let first = place.and_then(|ready_lanes| Some(*ready_lanes.lanes.first()?.0));
-            let Some((_, earlier)) = first.filter(|(turn, _)| Some(*turn) < lane.head) else {
+            let next = self.next_lane(class, lane.tenant, u64::MAX);
+            let Some(earlier) = next.filter(|next| self.is_served_before(class, *next, number)) else {
                 return true;
             };
             let Some(lane_state) = self.closed_gate(earlier) else {
