@@ -172,7 +172,7 @@ impl Core {
         last
     }
 
-    /// Records the start of a lane's next job at its limiters, and takes its tokens from those that have a rate.
+    /// Records the start of a lane's next job at its limiters, and takes its tokens from each rate limit.
     pub(in crate::dispatch) fn take_tokens(&mut self, lane: LaneRef) {
         if self.dispatch.gates.limited == 0 {
             return;

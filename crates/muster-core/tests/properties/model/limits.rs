@@ -210,7 +210,7 @@ impl Model {
         }
     }
 
-    /// Returns whether a job could start at this point of the entry, whatever its limiters have booked since it began.
+    /// Returns whether a job could start now, whatever its limiters have booked in this entry.
     pub fn is_admitted(&self, job: &Job) -> bool {
         let may_book = |(limiter, _): &(Limiter, u32)| self.overtaking.contains(limiter);
         self.held_up(job) == HeldUp::No && !limiters(&job.spec).iter().any(may_book)

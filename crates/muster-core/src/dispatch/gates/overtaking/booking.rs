@@ -1,4 +1,4 @@
-//! Begins and ends bookings, and withholds a booked start from the other jobs.
+//! Creates and ends bookings, and withholds a booked start from the other jobs.
 
 use super::choose::BOOKING_TERM;
 use crate::collections::refs::{GateRef, LaneRef};
@@ -25,7 +25,7 @@ impl Gate {
         self.booking().is_some_and(|booking| Some(booking.job) == self.shut_for)
     }
 
-    /// Returns whether a booking leaves no room for other jobs, or too few tokens for a job that costs `cost`.
+    /// Returns whether a booking leaves no capacity for other jobs, or too few tokens for a job that costs `cost`.
     fn is_blocked_for(&self, booking: &Booking, cost: u32) -> bool {
         !self.can_spare_one(booking.cost) || self.exceeds_burst(cost.saturating_add(booking.cost))
     }

@@ -1,6 +1,6 @@
 //! Chooses the overtaken job for which a limiter books a start.
 //!
-//! A booked start is idle until the job has everything else, so the slowest limiter should be the one that waits. When a
+//! A booked start is idle until the job has everything else, so the slowest limiter should wait for the others. When a
 //! limiter is about to admit a later job, it therefore books only for a job whose other blocking limiters have all
 //! admitted a later job since its own latest start. It then waits twice as long as that took them. If one of them takes
 //! even longer, that limiter is the slower one, and books in turn when it opens.
