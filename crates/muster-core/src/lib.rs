@@ -128,6 +128,7 @@ pub use crate::step::{
     Activity, Amendment, Continuation, Envelope, FailedJob, FunctionState, NewSignal, NewStep, NewWait, OpenSteps,
     OrphanRow, SIGNALS_UNREAD, Step, StepCommand, StepId, StepReport, StepRow, StepSource, StepState, UnreadEvent,
 };
+pub use crate::storage::gate_row::*;
 pub use crate::storage::restore::RestoreError;
 pub use crate::storage::row::*;
 pub use crate::suspect::{Precaution, Suspect};

@@ -10,9 +10,9 @@ use crate::history::History;
 use crate::jobs::job::{JobRow, JobState};
 use crate::jobs::live::{Job, Run};
 use crate::protocol::ids::TenantId;
+use crate::storage::gate_row::{GateRow, SharedGateRow};
 use crate::storage::row::{
-    EndedRow, FleetKey, FleetRow, GateRow, KindCostRow, MetaRow, OrderRow, QueueRow, Row, SessionRow, SharedGateRow,
-    TenantRow,
+    EndedRow, FleetKey, FleetRow, KindCostRow, MetaRow, OrderRow, QueueRow, Row, SessionRow, TenantRow,
 };
 use crate::tenants::limit::{LimitLevel, LimitRule};
 use crate::tenants::tenant::Tenant;

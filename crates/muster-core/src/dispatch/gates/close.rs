@@ -8,7 +8,7 @@ use crate::jobs::job::JobState;
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::{JobId, Millis, Name, TenantId, Timestamp};
 use crate::protocol::reply::Event;
-use crate::storage::row::SharedOrder;
+use crate::storage::gate_row::SharedOrder;
 use crate::tenants::gcra;
 use crate::tenants::limit::LimitLevel;
 

@@ -9,7 +9,7 @@ use crate::dispatch::class::ReadyKey;
 use crate::dispatch::lane::Turn;
 use crate::protocol::hash::text;
 use crate::protocol::ids::{JobId, Name, Timestamp};
-use crate::storage::row::{Overtaking, SharedOrder};
+use crate::storage::gate_row::{Overtaking, SharedOrder};
 use crate::tenants::gcra;
 use crate::tenants::limit::{LimitLevel, LimitRule, RateLimit};
 

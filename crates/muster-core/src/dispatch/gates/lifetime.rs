@@ -6,7 +6,7 @@ use crate::core::Core;
 use crate::dispatch::rule_set::selector_matches;
 use crate::memory::SHARED_LIMIT_MEMORY;
 use crate::protocol::ids::Name;
-use crate::storage::row::SharedOrder;
+use crate::storage::gate_row::SharedOrder;
 use crate::tenants::gcra;
 use crate::tenants::limit::{LimitLevel, LimitRule, LimitSelector};
 

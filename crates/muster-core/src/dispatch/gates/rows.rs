@@ -6,8 +6,9 @@ use crate::collections::refs::{GateRef, Position, TenantRef};
 use crate::core::Core;
 use crate::protocol::ids::TenantId;
 use crate::storage::dirty::put_or_delete;
+use crate::storage::gate_row::{GateRow, SharedGateRow};
 use crate::storage::restore::{RestoreError, wrong};
-use crate::storage::row::{Changes, GateRow, Row, RowKey, SharedGateRow};
+use crate::storage::row::{Changes, Row, RowKey};
 use crate::tenants::limit::LimitLevel;
 
 impl Gates {

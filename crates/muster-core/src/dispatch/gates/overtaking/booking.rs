@@ -8,7 +8,7 @@ use crate::dispatch::gates::gate::Gate;
 use crate::dispatch::lane::{Lane, LaneState, Turn};
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::Timestamp;
-use crate::storage::row::Booking;
+use crate::storage::gate_row::Booking;
 
 impl Gate {
     pub(crate) fn booking(&self) -> Option<&Booking> {

@@ -10,7 +10,7 @@ use crate::core::Core;
 use crate::dispatch::gates::gate::Gate;
 use crate::dispatch::lane::{Lane, Turn};
 use crate::protocol::ids::{Millis, Timestamp};
-use crate::storage::row::{Booking, Overtaking};
+use crate::storage::gate_row::{Booking, Overtaking};
 
 /// The shortest time for which a start is booked, and the interval at which a booking is reviewed.
 pub(super) const BOOKING_TERM: Millis = 10_000;

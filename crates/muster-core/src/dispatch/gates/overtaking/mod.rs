@@ -19,7 +19,7 @@ use crate::collections::refs::{GateRef, LaneRef};
 use crate::core::Core;
 use crate::dispatch::lane::{Lane, Turn};
 use crate::level::Feature;
-use crate::storage::row::Overtaking;
+use crate::storage::gate_row::Overtaking;
 use crate::tenants::limit::LimitLevel;
 
 impl Gate {

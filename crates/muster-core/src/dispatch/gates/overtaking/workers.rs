@@ -7,7 +7,7 @@
 use crate::collections::refs::{ClassRef, GateRef, LaneRef};
 use crate::core::Core;
 use crate::dispatch::lane::{Lane, Turn};
-use crate::storage::row::Watched;
+use crate::storage::gate_row::Watched;
 
 impl Core {
     /// Returns whether a worker has free slots for a lane's next job, or has had them while the job was blocked. Otherwise

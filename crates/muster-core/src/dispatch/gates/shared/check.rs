@@ -8,7 +8,7 @@ use super::serve::TURNS_MAX;
 use crate::check::{holds, same};
 use crate::collections::refs::GateRef;
 use crate::core::Core;
-use crate::storage::row::SharedOrder;
+use crate::storage::gate_row::SharedOrder;
 
 impl Core {
     pub(in crate::dispatch) fn check_shared_limits(&self) -> Result<(), String> {

@@ -21,7 +21,7 @@ use self::reserve::{Entry, Reservations};
 use super::gate::GateKey;
 use crate::collections::refs::{GateRef, Position, RouteRef, TenantRef};
 use crate::protocol::ids::LogIndex;
-use crate::storage::row::SharedOrder;
+use crate::storage::gate_row::SharedOrder;
 
 /// A shared limit that applies to the jobs of a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use crate::dispatch::gates::gate::Gate;
 use crate::dispatch::lane::{Lane, LaneState};
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::Millis;
-use crate::storage::row::SharedOrder;
+use crate::storage::gate_row::SharedOrder;
 use crate::tenants::gcra;
 
 /// The usage of one running job or one token at a weight of 1. It is large enough to order all ratios of weights.

@@ -14,7 +14,7 @@ use crate::dispatch::gates::PAUSE_FACTOR;
 use crate::dispatch::gates::gate::{CLUSTER, Gate};
 use crate::dispatch::lane::Lane;
 use crate::protocol::ids::Millis;
-use crate::storage::row::Reservation;
+use crate::storage::gate_row::Reservation;
 
 /// The interval after which an unused reservation is renewed or ends.
 pub(super) const RESERVATION_TERM: Millis = 10_000;

@@ -7,7 +7,7 @@ use crate::dispatch::gates::Gates;
 use crate::dispatch::gates::gate::Gate;
 use crate::dispatch::route::Route;
 use crate::protocol::ids::{Millis, Timestamp};
-use crate::storage::row::Reservation;
+use crate::storage::gate_row::Reservation;
 
 /// How long an open limiter waits for a free slot for its first tenant. Busy workers and polling workers rarely have one
 /// at the moment when the limiter opens, so without this wait their tenants would lose every turn.
