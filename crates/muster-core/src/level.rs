@@ -263,7 +263,7 @@ features! {
         SetLeaseEnd,
     }
     FIFTH_RELEASE => {
-        /// A limiter books a start for a job that its tenant's later jobs keep overtaking.
+        /// A limiter books a start for a job that its tenant's later jobs keep overtaking, or for a polling worker.
         Bookings,
         /// Dead children whose failures were passed to their parents form groups of their own.
         ChildGroups,

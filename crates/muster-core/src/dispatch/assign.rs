@@ -38,6 +38,7 @@ impl Core {
         let mut is_paused = false;
         loop {
             self.end_stale_bookings();
+            self.book_for_polls();
             self.recheck_gathers();
             let is_idle = self.dispatch.pending.is_empty() && !self.dispatch.gates.has_due_limiter();
             if is_idle || self.entry.granted >= GRANTS_MAX || is_paused {
@@ -176,7 +177,7 @@ impl Core {
 
     /// Returns whether a limit prevents the lane's next job from starting now. If so, parks the lane at that limit's
     /// gate or closes the gate, so that no worker class selects the lane again. `class` has selected the lane, unless a
-    /// shared limiter has.
+    /// limiter has.
     pub(super) fn park_if_blocked(&mut self, lane: LaneRef, class: Option<ClassRef>) -> bool {
         while !self.park_if_refused(lane, class) {
             if !(self.dispatch.gates.may_refuse() && self.book_for_overtaken_job(lane)) {
@@ -284,7 +285,7 @@ impl Core {
         self.chart(tenant, |counts| counts.start(waited));
         self.count_started(lane_number, waited);
         self.debug_if_selected(tenant, number);
-        self.take_tokens(lane_number);
+        self.take_tokens(lane_number, self.jobs[number].spec.id);
         let (holder, held) = self.use_credit(session, number, slots);
         self.move_job(number, JobState::Running, |job| {
             let timeout = job.spec.options.attempt_timeout;

@@ -62,7 +62,7 @@ impl Core {
         const LANES_MAX: usize = 128;
         let tenant = self.dispatch.classes[class].next_tenant(slots.into());
         let Some(tenant) = tenant.filter(|_| !self.is_stopped_by_cluster_limit(class)) else {
-            return self.is_slot_awaited(class, slots).into();
+            return (tenant.is_some() && self.awaits_fetch(class) || self.is_slot_awaited(class, slots)).into();
         };
         let places = self.tenants[tenant].places.iter();
         let fitting = places.filter(|ready_lanes| ready_lanes.place.0 == class && ready_lanes.place.1 <= slots);

@@ -22,7 +22,7 @@ use crate::workflow::{PARENT_RESULTS_MAX, ParentEnd};
 
 /// How long the session that represents a polling worker between calls (its poller) is retained after its last fetch
 /// command. A worker without jobs renews its poller after half of this time.
-const POLLER_TTL: Millis = 60_000;
+pub(crate) const POLLER_TTL: Millis = 60_000;
 /// The memory limit for all pollers (the sessions that represent polling workers between calls). Above it, the oldest
 /// pollers are removed early.
 const POLLERS_BYTES_MAX: usize = 16 << 20;
@@ -84,6 +84,7 @@ impl Core {
         let number = self.session_of[&session];
         self.add_credits(number, slots.into());
         self.assign();
+        self.settle_fetch(number);
         let leases = self.leases_for_one_response(session);
         self.detach(&Detachment {
             session,

@@ -22,6 +22,7 @@ mod stuck;
 mod tests;
 
 pub use command::LeaseCommand;
+pub(crate) use fetch::POLLER_TTL;
 use fetch::Pollers;
 pub use fetch::poller_id;
 pub use lease::Detachment;

@@ -28,11 +28,11 @@ pub struct GateRow {
     pub throttled_until: Timestamp,
     /// The operator's reason, if the limiter's kind is paused or its tenant is suspended.
     pub paused: Option<Name>,
-    /// The limiter's latest start, if it overtook an earlier job of the same tenant.
+    /// The limiter's record of the jobs that its starts have overtaken.
     pub overtaking: Option<Box<Overtaking>>,
 }
 
-/// The state of a limiter that admits jobs while earlier jobs of their tenant wait for something else.
+/// The state of a limiter that admits jobs while earlier jobs wait for something else.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overtaking {
     /// The time of the latest start.
@@ -41,12 +41,17 @@ pub struct Overtaking {
     pub turn: (u64, u64),
     /// The sort key from which the overtaken jobs are examined next.
     pub resume: (u64, u64),
-    /// The start that is booked for an overtaken job.
+    /// The start that is booked for an overtaken job or a polling worker.
     pub booking: Option<Booking>,
     /// The earliest time of the next booking.
     pub books_from: Timestamp,
     /// The overtaken job that gets a booking if it misses a free worker slot.
     pub watched: Option<Watched>,
+    /// For the limiter of the cluster, the hashes of the classes of polling workers that wait for a start, in order. Its
+    /// booking belongs to the first one.
+    pub polls: Vec<u64>,
+    /// For the limiter of the cluster, the number of jobs that must start before its next booking.
+    pub starts_before_booking: u8,
 }
 
 /// A job that is next in line at busy workers.
@@ -61,13 +66,13 @@ pub struct Watched {
 /// One start that a limiter withholds from all jobs but one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Booking {
-    /// The job that may use the start.
+    /// The job for which the start was booked.
     pub job: JobId,
     /// The job's sort key.
     pub turn: (u64, u64),
     /// The number of tokens.
     pub cost: u32,
-    /// When the start was booked.
+    /// When the start was booked, or when its tokens are available if it was booked for a polling worker.
     pub since: Timestamp,
     /// When the limiter next checks the booking.
     pub review_at: Timestamp,

@@ -10,6 +10,7 @@
 
 mod audit;
 mod checked;
+mod cluster_limit;
 mod effort;
 mod fairness;
 mod ideal;

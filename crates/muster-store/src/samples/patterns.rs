@@ -72,6 +72,8 @@ pub(crate) fn rows() -> Vec<(&'static str, Row)> {
                     turn: (24, 25),
                     granted: 26,
                 }),
+                polls: vec![27],
+                starts_before_booking: 28,
             })),
         },
         tenants: "customer-*".into(),

@@ -55,7 +55,7 @@ pub(crate) struct Gates {
     /// The limiters that are blocking all jobs to save tokens for a job that their rate rejected, and the queued members
     /// of shared limiters.
     shut: BTreeSet<GateRef>,
-    /// The limiters that have booked a start for an overtaken job.
+    /// The limiters that have booked a start.
     booked: BTreeSet<GateRef>,
     /// The limiters whose booked job may have left the front of its lane since the last round of assignment.
     stale_bookings: Vec<GateRef>,

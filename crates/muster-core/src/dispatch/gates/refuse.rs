@@ -4,7 +4,7 @@ use super::gate::{CLUSTER, Gate};
 use crate::collections::refs::{GateRef, LaneRef, TenantRef};
 use crate::core::Core;
 use crate::dispatch::lane::{Lane, LaneState};
-use crate::protocol::ids::{Name, Timestamp};
+use crate::protocol::ids::{JobId, Name, Timestamp};
 use crate::tenants::gcra;
 use crate::tenants::kind::Kind;
 use crate::tenants::limit::LimitLevel;
@@ -173,7 +173,7 @@ impl Core {
     }
 
     /// Records the start of a lane's next job at its limiters, and takes its tokens from each rate limit.
-    pub(in crate::dispatch) fn take_tokens(&mut self, lane: LaneRef) {
+    pub(in crate::dispatch) fn take_tokens(&mut self, lane: LaneRef, job: JobId) {
         if self.dispatch.gates.limited == 0 {
             return;
         }
@@ -185,6 +185,9 @@ impl Core {
             if let Some(rate) = gate.limit.rate {
                 gate.arrival = gcra::take(&rate, gate.arrival, now, cost);
                 self.dispatch.gates.note(number);
+            }
+            if number == CLUSTER {
+                self.record_cluster_start(job);
             }
         }
     }

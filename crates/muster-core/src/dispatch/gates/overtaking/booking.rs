@@ -4,7 +4,7 @@ use super::choose::BOOKING_TERM;
 use crate::collections::refs::{GateRef, LaneRef};
 use crate::core::Core;
 use crate::dispatch::gates::PAUSE_FACTOR;
-use crate::dispatch::gates::gate::Gate;
+use crate::dispatch::gates::gate::{CLUSTER, Gate};
 use crate::dispatch::lane::{Lane, LaneState, Turn};
 use crate::protocol::hash::Effect;
 use crate::protocol::ids::Timestamp;
@@ -51,10 +51,11 @@ impl Core {
         self.is_closed(number)
     }
 
-    /// Returns whether a limiter is closed, and also blocks its booked job if it has one.
+    /// Returns whether a limiter is closed, and also blocks its booked job if it has one. No job passes a booking of the
+    /// cluster.
     pub(in crate::dispatch) fn is_closed_to_all(&self, number: GateRef) -> bool {
         let gate = &self.dispatch.gates[number];
-        if gate.booking().is_some() {
+        if gate.booking().is_some() && number != CLUSTER {
             return self.is_halted(gate) || gate.is_shut_for_booking() || self.is_full(gate);
         }
         self.is_closed(number)
@@ -115,6 +116,7 @@ impl Core {
         self.change_gate(number, |gate| {
             let record = gate.overtaking.get_or_insert_default();
             record.booking = None;
+            record.end_poll();
             record.books_from = now.saturating_add(blocked_for.saturating_mul(PAUSE_FACTOR));
             // The limiter may have been saving the booked tokens. A member keeps its position in the queue.
             if !gate.is_member() {
@@ -188,7 +190,10 @@ impl Core {
     /// Ends the bookings of jobs that could not start anyway.
     pub(in crate::dispatch::gates) fn end_futile_bookings(&mut self) {
         let mut futile: Vec<GateRef> = self.dispatch.gates.booked.iter().copied().collect();
-        futile.retain(|gate| !self.booked_lane(*gate).is_some_and(|lane| self.is_startable(lane)));
+        futile.retain(|gate| match *gate {
+            CLUSTER => self.first_polled_lane().is_none(),
+            gate => !self.booked_lane(gate).is_some_and(|lane| self.is_startable(lane)),
+        });
         for gate in futile {
             self.end_booking(gate);
         }

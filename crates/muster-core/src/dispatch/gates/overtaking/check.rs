@@ -34,7 +34,8 @@ impl Core {
                 self.is_startable(booked)
                     && (lane.state != LaneState::Parked(number) || self.is_closed_to(number, lane))
             };
-            holds(!is_booked || self.booked_lane(number).is_some_and(is_useful), || {
+            let has_user = self.booked_lane(number).is_some_and(is_useful) || !gate.polls().is_empty();
+            holds(!is_booked || has_user, || {
                 format!("{:?} is booked for a job that cannot use it", gate.key)
             })?;
         }

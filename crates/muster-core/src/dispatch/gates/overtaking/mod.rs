@@ -5,11 +5,14 @@
 //! limiters keep opening at different times. The limiter then *books* a start for that job, which other jobs cannot use.
 //!
 //! This applies to all limiters of one tenant, including the members of shared limiters. Jobs of different tenants have
-//! no common order, so the limiter of the cluster makes no bookings.
+//! no common order, so the limiter of the cluster books starts only for polling workers (`polls.rs`).
 
 mod booking;
 mod check;
 mod choose;
+mod polls;
+#[cfg(test)]
+mod polls_tests;
 #[cfg(test)]
 mod tests;
 mod workers;
