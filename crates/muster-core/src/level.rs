@@ -276,8 +276,8 @@ features! {
         /// Nodes also evict the first jobs of lanes, ordering keys that dead jobs hold, and the completed steps of pinned
         /// jobs.
         FullEviction,
-        /// A class of workers that is gathering slots takes part in every round of assignment.
-        GathersJoinRounds,
+        /// A round of assignment includes only the classes of workers that have an unblocked job when it begins.
+        ExactRounds,
         /// Workers number the notes of an attempt, so that a resent or delayed note does not count as a new one.
         NumberedNotes,
         /// A finished job retains its unread signals or passes them on, and a job can continue with a new payload.

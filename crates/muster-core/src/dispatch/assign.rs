@@ -45,12 +45,12 @@ impl Core {
                 self.postpone_turns();
                 return;
             }
-            self.mark_gathering_classes();
-            let mut hot = std::mem::take(&mut self.dispatch.pending);
-            if hot.len() > 1 {
-                self.order_classes(&mut hot);
-            }
+            let hot = std::mem::take(&mut self.dispatch.pending);
             let mut waiting = hot.clone();
+            if waiting.len() > 1 {
+                self.drop_blocked_classes(&mut waiting);
+                self.order_classes(&mut waiting);
+            }
             while !waiting.is_empty() && self.entry.granted < GRANTS_MAX {
                 waiting.retain(|class| self.entry.granted >= GRANTS_MAX || self.take_turn(*class));
             }
@@ -64,6 +64,34 @@ impl Core {
                 self.serve_shared_limiter();
             }
             is_paused = self.has_leased_enough_bytes();
+        }
+    }
+
+    /// Leaves the classes whose jobs are all blocked out of a round.
+    ///
+    /// Such a class is pending only on a replica that has not parked its lanes yet. A start can give it work, by ending its
+    /// gather or releasing a unique key, and all replicas must then serve it in the same round.
+    fn drop_blocked_classes(&mut self, classes: &mut Vec<ClassRef>) {
+        if self.has(Feature::ExactRounds) {
+            classes.retain(|class| {
+                if self.dispatch.gates.may_refuse() {
+                    self.next_open_lane(*class, self.reach(*class));
+                }
+                self.is_assignable(*class)
+            });
+        }
+    }
+
+    /// Returns the lane of the next job of at most `slots` slots that no closed gate blocks, ignoring the cluster's. Unlike
+    /// `next_of`, this changes no stored state.
+    pub(super) fn next_open_lane(&mut self, class: ClassRef, slots: u64) -> Option<LaneRef> {
+        loop {
+            let tenant = self.dispatch.classes[class].next_tenant(slots)?;
+            let lane = self.next_lane(class, tenant, slots)?;
+            match self.closed_gate(lane) {
+                Some(lane_state) => self.park(lane, lane_state),
+                None => return Some(lane),
+            }
         }
     }
 

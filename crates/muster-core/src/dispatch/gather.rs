@@ -12,7 +12,6 @@ use super::fleets::FleetId;
 use super::lane::LaneState;
 use crate::collections::refs::{ClassRef, LaneRef, SessionRef, TenantRef};
 use crate::core::Core;
-use crate::level::Feature;
 use crate::storage::row::GatherRow;
 
 /// The maximum number of sessions that are considered for reserving slots for a multi-slot job, in order of most free
@@ -138,20 +137,6 @@ impl Core {
             let class = self.dispatch.gathering[i];
             self.recheck_gather(class);
             self.mark_pending(class);
-        }
-    }
-
-    /// Includes every class that is reserving slots in the next round of assignment.
-    ///
-    /// A start in another class can make the reservation futile. Whether its slots are used in the same round must not
-    /// depend on whether a blocked lane that is not parked yet has made the class pending.
-    pub(super) fn mark_gathering_classes(&mut self) {
-        for class in &self.dispatch.gathering {
-            if self.has(Feature::GathersJoinRounds)
-                && !std::mem::replace(&mut self.dispatch.classes[*class].pending, true)
-            {
-                self.dispatch.pending.push(*class);
-            }
         }
     }
 

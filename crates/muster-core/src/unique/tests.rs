@@ -458,3 +458,35 @@ fn merged_enqueue_keeps_debug_mode() {
         assert_eq!(bed.row(1).spec.is_debug(), is_debug, "level {level}");
     }
 }
+
+#[test]
+fn replicas_agree_when_a_start_passes_its_key_to_a_job_of_other_workers() {
+    let mut bed = Harness::new();
+    bed.limit(LimitLevel::Key, "*", None, 1);
+    for (session, queue) in [(1, "a"), (2, "b")] {
+        let mut spec = hello(session, bed.index);
+        spec.class.queues = vec![queue.into()];
+        bed.one(Command::OpenSession(Box::new(spec)));
+    }
+    let in_queue = |queue: &str, spec: JobSpec| JobSpec {
+        queue: queue.into(),
+        ..spec
+    };
+    // Job 2 blocks job 1, but only a restored replica has parked it.
+    bed.report(1, vec![], 1);
+    bed.enqueue(in_queue("b", with_keys(job(1), &["x"])));
+    bed.enqueue(in_queue("a", with_keys(job(2), &["x"])));
+    // The child of a step keeps its payload, so job 4 waits for its key.
+    let mut holder = unique(3, "k", Until::Started, OnConflict::Replace);
+    holder.extras.as_mut().unwrap().parent_step = Some("step".into());
+    bed.enqueue(in_queue("a", holder));
+    bed.enqueue(in_queue("b", unique(4, "k", Until::Started, OnConflict::Replace)));
+    (5..=7).for_each(|id| bed.enqueue(in_queue("a", job(id))));
+    let credits = [1, 2].map(|session| Command::Report {
+        session: SessionId(session),
+        results: vec![],
+        credit_total: 5,
+    });
+    bed.all(credits.into());
+    assert_eq!(bed.started(), [3, 5, 6, 7, 4]);
+}

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use muster_core::{
-    AttemptOutcome, AttemptReport, Command, CommandBatch, Event, JobError, JobId, JobLimits, JobOptions, JobState,
-    LEVEL_MAX, LimitKey, LimitLevel, LimitRule, LimitSelector, Name, Priority, RateLimit, Reply, SessionId,
-    TenantSettings,
+    AttemptOutcome, AttemptReport, Command, CommandBatch, Event, JobError, JobExtras, JobId, JobLimits, JobOptions,
+    JobState, LEVEL_MAX, LimitKey, LimitLevel, LimitRule, LimitSelector, Name, OnConflict, Priority, RateLimit, Reply,
+    SessionId, TenantSettings, Unique, Until,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -27,6 +27,8 @@ struct Job {
     slots: u32,
     is_urgent: bool,
     queue: usize,
+    /// Whether the job shares a unique key with the previous or the next job, which the earlier one holds until it starts.
+    is_paired: bool,
 }
 
 /// A change that can make a reserved or booked start useless.
@@ -83,6 +85,7 @@ fn job() -> impl Strategy<Value = Job> {
         slots,
         is_urgent,
         queue: 0,
+        is_paired: false,
     })
 }
 
@@ -128,11 +131,14 @@ fn scenario() -> impl Strategy<Value = Scenario> {
 
 /// Generates a backlog of mostly one tenant, whose jobs overtake each other at limits and at the workers of two queues.
 fn backlog() -> impl Strategy<Value = Scenario> {
-    let job = (job(), prop::bool::weighted(0.15), 0..2usize).prop_map(|(job, is_other, queue)| Job {
-        tenant: is_other.into(),
-        queue,
-        ..job
-    });
+    let job = (job(), prop::bool::weighted(0.15), 0..2usize, prop::bool::weighted(0.7)).prop_map(
+        |(job, is_other, queue, is_paired)| Job {
+            tenant: is_other.into(),
+            queue,
+            is_paired,
+            ..job
+        },
+    );
     let limit = || prop_oneof![limit(), (Just(0), 1..4u32)];
     let disruption = prop_oneof![
         any::<u128>().prop_map(Disruption::Cancel),
@@ -267,6 +273,17 @@ impl Cluster {
         (spec.tenant, spec.queue, spec.options) = (name(job.tenant), name(job.queue), options.into());
         if job.is_urgent {
             spec.priority = Priority::High;
+        }
+        if job.is_paired {
+            let mut extras = JobExtras::from(Unique {
+                key: name(self.jobs as usize / 2),
+                until: Until::Started,
+                on_conflict: OnConflict::Replace,
+                max_wait: 0,
+            });
+            // The child of a step keeps its payload, so the later job waits for the key.
+            extras.parent_step = Some("step".into());
+            spec.extras = Some(Box::new(extras));
         }
         Command::Enqueue(Box::new(spec))
     }

@@ -40,23 +40,11 @@ impl Overtaking {
 }
 
 impl Core {
-    /// Returns the lane of the next job of at most `slots` slots that a class would start without the cluster limit.
-    fn next_polled_lane(&mut self, class: ClassRef, slots: u64) -> Option<LaneRef> {
-        loop {
-            let tenant = self.dispatch.classes[class].next_tenant(slots)?;
-            let lane = self.next_lane(class, tenant, slots)?;
-            match self.closed_gate(lane) {
-                Some(lane_state) => self.park(lane, lane_state),
-                None => return Some(lane),
-            }
-        }
-    }
-
     /// Returns the lane of the next job of the first class in the queue, if the class still exists and has one.
     pub(super) fn first_polled_lane(&mut self) -> Option<LaneRef> {
         let first = *self.dispatch.gates[CLUSTER].polls().first()?;
         let (number, class) = self.dispatch.classes.iter().find(|(_, class)| class.digest == first)?;
-        self.next_polled_lane(number, class.what.slots.into())
+        self.next_open_lane(number, class.what.slots.into())
     }
 
     /// Books a start for the first class in the queue, if the cluster limit has room and it is that class's turn. This can
@@ -142,7 +130,7 @@ impl Core {
     fn use_booking(&mut self, class: ClassRef) {
         self.end_booking(CLUSTER);
         while !self.is_stopped_by_cluster_limit(class)
-            && let Some(lane) = self.next_polled_lane(class, self.dispatch.classes[class].most_free())
+            && let Some(lane) = self.next_open_lane(class, self.dispatch.classes[class].most_free())
         {
             if !self.park_if_blocked(lane, None) {
                 self.start_first(class, self.dispatch.lanes[lane].tenant, lane);
@@ -169,7 +157,7 @@ impl Core {
             && self.is_stopped_by_cluster_limit(class)
             && self.poll_position(class).is_none()
             && self.awaits_fetch(class)
-            && self.next_polled_lane(class, slots).is_some()
+            && self.next_open_lane(class, slots).is_some()
         {
             let digest = self.dispatch.classes[class].digest;
             self.change_polls(|record| record.polls.push(digest));

@@ -425,7 +425,7 @@ fn replicas_agree_when_a_start_ends_a_gather() {
         ]
         .concat(),
     );
-    assert_eq!(bed.started(), [6, 3, 7]);
+    assert_eq!(bed.started(), [6, 7, 3]);
 }
 
 #[test]
