@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use muster_core::{
-    AttemptOutcome, AttemptReport, Command, CommandBatch, Event, JobError, JobExtras, JobId, JobLimits, JobOptions,
-    JobState, LEVEL_MAX, LimitKey, LimitLevel, LimitRule, LimitSelector, Name, OnConflict, Priority, RateLimit, Reply,
-    SessionId, TenantSettings, Unique, Until,
+    AttemptOutcome, AttemptReport, Command, CommandBatch, Core, Event, JobError, JobExtras, JobId, JobLimits,
+    JobOptions, JobState, LEVEL_MAX, LimitKey, LimitLevel, LimitRule, LimitSelector, Name, OnConflict, Priority,
+    RateLimit, Reply, SessionId, TenantSettings, Unique, Until,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -242,7 +242,12 @@ impl Cluster {
             commands,
             memory: None,
         };
-        let applied = self.core.apply(self.core.meta().applied + 1, batch);
+        let (index, mut restored) = (self.core.meta().applied + 1, Core::restore(self.core.rows()).unwrap());
+        let applied = self.core.apply(index, batch.clone());
+        assert!(
+            restored.apply(index, batch).events == applied.events,
+            "a restored replica disagrees"
+        );
         assert!(!applied.replies.iter().any(|reply| matches!(reply, Reply::Refused(_))));
         self.core.check_invariants().unwrap();
         for event in applied.events {
