@@ -40,17 +40,19 @@ impl Core {
             self.end_stale_bookings();
             self.book_for_polls();
             self.recheck_gathers();
+            if self.has(Feature::ExactRounds) {
+                self.drop_blocked_classes();
+            }
             let is_idle = self.dispatch.pending.is_empty() && !self.dispatch.gates.has_due_limiter();
             if is_idle || self.entry.granted >= GRANTS_MAX || is_paused {
                 self.postpone_turns();
                 return;
             }
-            let hot = std::mem::take(&mut self.dispatch.pending);
-            let mut waiting = hot.clone();
-            if waiting.len() > 1 {
-                self.drop_blocked_classes(&mut waiting);
-                self.order_classes(&mut waiting);
+            let mut hot = std::mem::take(&mut self.dispatch.pending);
+            if hot.len() > 1 {
+                self.order_classes(&mut hot);
             }
+            let mut waiting = hot.clone();
             while !waiting.is_empty() && self.entry.granted < GRANTS_MAX {
                 waiting.retain(|class| self.entry.granted >= GRANTS_MAX || self.take_turn(*class));
             }
@@ -67,18 +69,22 @@ impl Core {
         }
     }
 
-    /// Leaves the classes whose jobs are all blocked out of a round.
+    /// Leaves the classes whose jobs are all blocked out of the next round.
     ///
     /// Such a class is pending only on a replica that has not parked its lanes yet. A start can give it work, by ending its
     /// gather or releasing a unique key, and all replicas must then serve it in the same round.
-    fn drop_blocked_classes(&mut self, classes: &mut Vec<ClassRef>) {
-        if self.has(Feature::ExactRounds) {
-            classes.retain(|class| {
-                if self.dispatch.gates.may_refuse() {
-                    self.next_open_lane(*class, self.reach(*class));
-                }
-                self.is_assignable(*class)
-            });
+    fn drop_blocked_classes(&mut self) {
+        let mut at = 0;
+        while let Some(&class) = self.dispatch.pending.get(at) {
+            if self.dispatch.gates.may_refuse() {
+                self.next_open_lane(class, self.reach(class));
+            }
+            if self.is_assignable(class) && !self.is_stopped_by_cluster_limit(class) {
+                at += 1;
+            } else {
+                self.dispatch.pending.swap_remove(at);
+                self.dispatch.classes[class].pending = false;
+            }
         }
     }
 
