@@ -205,7 +205,9 @@ async fn application_role_requires_upgrade_and_can_enqueue_fetch_and_cancel() {
     cluster.muster(create).await.assert_failure(&["muster cluster upgrade"]);
     cluster.kill(1);
     cluster.start_node(1);
-    let upgraded = async || (cluster.muster("cluster upgrade").await.code == Some(0)).then_some(());
+    // Without a level, the command also succeeds while the leader still remembers the level of the old process.
+    let upgrade = format!("cluster upgrade --to {}", muster_core::LEVEL_MAX);
+    let upgraded = async || (cluster.muster(&upgrade).await.code == Some(0)).then_some(());
     eventually("the cluster is upgraded", Duration::from_secs(40), upgraded).await;
 
     let key = cluster.muster(create).await.assert_success().stdout;

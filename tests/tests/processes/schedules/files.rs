@@ -82,7 +82,9 @@ async fn a_stored_pattern_keeps_its_daylight_saving_rule_until_it_is_edited() {
     apply(&cluster, &file("*/15 0-6 * * *", "k"), "").await.assert_success();
     cluster.kill(1);
     cluster.start_node(1);
-    let upgraded = async || (cluster.muster("cluster upgrade").await.code == Some(0)).then_some(());
+    // Without a level, the command also succeeds while the leader still remembers the level of the old process.
+    let upgrade = format!("cluster upgrade --to {}", muster_core::LEVEL_MAX);
+    let upgraded = async || (cluster.muster(&upgrade).await.code == Some(0)).then_some(());
     eventually("the cluster is upgraded", Duration::from_secs(40), upgraded).await;
 
     for (cron, expected) in [("*/15 0-6 * * *", "03:00"), ("0/15 0-6 * * *", "02:00")] {
