@@ -276,7 +276,7 @@ features! {
         /// Nodes also evict the first jobs of lanes, ordering keys that dead jobs hold, and the completed steps of pinned
         /// jobs.
         FullEviction,
-        /// A round of assignment includes only the classes of workers that have an unblocked job when it begins.
+        /// A round of assignment includes only the classes of workers that have an unblocked job when it starts.
         ExactRounds,
         /// Workers number the notes of an attempt, so that a resent or delayed note does not count as a new one.
         NumberedNotes,

@@ -30,7 +30,7 @@ impl Gate {
 }
 
 impl Overtaking {
-    /// Removes the first class from the queue, because its booking has ended.
+    /// Removes the first class from the queue after its booking is used or cancelled, or expires.
     pub(super) fn end_poll(&mut self) {
         if !self.polls.is_empty() {
             self.polls.remove(0);

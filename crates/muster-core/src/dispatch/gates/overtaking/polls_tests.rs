@@ -1,4 +1,4 @@
-//! Tests of what the cluster limit's bookings cost the other workers. The property tests cover the bound on waiting.
+//! Tests of the cluster limit's bookings and their cost to other workers. The property tests cover the bound on waiting.
 
 use super::choose::BOOKING_TERM;
 use crate::testing::*;
