@@ -304,11 +304,14 @@ async fn node_removal_moves_its_workers_first() {
     let ledger = Ledger::default();
     let at_node = cluster.client_at(node).await;
     let worker = BackgroundWorker::start(&at_node, "slow", 8, Duration::from_millis(400), &ledger);
-    let ids = enqueue_jobs(&client, "slow", JOBS).await;
-    let busy = eventually("a node with sessions and work", LONG, || async {
+    let busy = eventually("a node with a session", LONG, || async {
         let status = leaders_view(&cluster).await;
-        let busy = status.members.iter().find(|member| member.worker_sessions > 0)?;
-        (status.running >= 4).then_some(busy.node_id)
+        Some(status.members.iter().find(|member| member.worker_sessions > 0)?.node_id)
+    })
+    .await;
+    let ids = enqueue_jobs(&client, "slow", JOBS).await;
+    eventually("started jobs", LONG, || async {
+        (ledger.all().len() >= 4).then_some(())
     })
     .await;
     cluster.muster(&format!("cluster remove {busy}")).await.assert_success();
